@@ -88,6 +88,11 @@ pub struct UpgradeOptions {
     pub debug: bool,
     /// Arm the rollback watchdog with this timeout. `None` arms no watchdog.
     pub fallback_after_seconds: Option<u32>,
+    /// Identifies the upgrade and the edit that has requested this image. Retries keep the ID. The
+    /// node stores it with the image, so that a rollback can tell whether that image is still
+    /// installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request_id: Option<String>,
 }
 
 /// The system that one NodeOp of an upgrade writes. No NodeOp writes both, so that one bad image
@@ -178,19 +183,26 @@ impl FromStr for UpgradeOptions {
     }
 }
 
-/// Returns the container command for one step of a rollback, in the image of the node agent.
-pub fn rollback_command(step: Step) -> Vec<String> {
-    vec![
-        AGENT_PATH.to_owned(),
-        "rollback".to_owned(),
-        step.to_string(),
-    ]
+/// Returns the report of a command that has armed the rollback watchdog, such as
+/// `WatchdogArmed 1800s`. `seconds` is how long the watchdog waits for the verification.
+pub fn watchdog_armed(seconds: u32) -> StepResult {
+    StepResult::new(UpgradeCode::WatchdogArmed, "").with_version(Some(&format!("{seconds}s")))
+}
+
+/// Returns the seconds in a report of [`watchdog_armed`], or `None` for any other report.
+pub fn watchdog_seconds(report: &str) -> Option<i32> {
+    let (code, seconds) = report.split_once(' ')?;
+    if code.parse() != Ok(UpgradeCode::WatchdogArmed) {
+        return None;
+    }
+    seconds.strip_suffix('s')?.parse().ok()
 }
 
 /// The result of a step of an upgrade. docs/reasons.md and docs/upgrade.md have the remedies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter, EnumString)]
 pub enum UpgradeCode {
-    /// Skipped: the node runs the image, and boots it next.
+    /// Skipped: the node runs the image, and boots it next. In a rollback, that is its previous
+    /// image.
     UpToDate,
     /// Skipped: the node has a newer version.
     NewerVersion,
@@ -198,6 +210,8 @@ pub enum UpgradeCode {
     NotKairos,
     /// Skipped: the node no longer runs the image, so its recovery system does not get it.
     NotRunning,
+    /// Skipped: `rollbackOnFailure` leaves the node as it is, for the reason in the text.
+    NotRolledBack,
 
     /// Rejected: the node uses Trusted Boot, and the image has no signed files.
     NoSignedFiles,

@@ -33,6 +33,8 @@ impl Reason {
             | Self::Stopped
             | Self::NodeOpDeleted
             | Self::RecoveryFailed
+            | Self::RolledBack
+            | Self::RollbackFailed
             | Self::AfterLastNodeFailed => Attention::Now,
             Self::UpgradeGone
             | Self::NodeNotReady
@@ -57,7 +59,8 @@ impl Reason {
             | Self::OtherUpgrade
             | Self::BeforeFirstNode
             | Self::Replaced
-            | Self::UpgradingRecovery => Attention::NotNeeded,
+            | Self::UpgradingRecovery
+            | Self::RollingBack => Attention::NotNeeded,
         }
     }
 
@@ -109,6 +112,7 @@ impl NodeReason {
             | Self::ControlPlaneBusy
             | Self::Protected
             | Self::VolumesAttached
+            | Self::FallbackPending
             | Self::RebootRequestFailed
             | Self::RebootForced
             | Self::CommandWarning

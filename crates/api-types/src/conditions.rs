@@ -75,8 +75,9 @@ pub fn add_kstatus(conditions: &mut Vec<Condition>) {
 }
 
 /// Makes the reason in the conditions of [`add_kstatus`] more specific. `Running` becomes what the
-/// nodes wait for, such as `DrainBlocked`. `NodeFailed` and `Stopped` become the cause of the
-/// failure, such as `FellBack`. The other conditions keep the reason of the whole operation.
+/// nodes wait for, such as `DrainBlocked`. `NodeFailed`, `Stopped` and `RolledBack` become the
+/// cause of the failure, such as `FellBack`. The other conditions keep the reason of the whole
+/// operation.
 pub fn refine_reason(conditions: &mut [Condition], nodes: &BTreeMap<String, NodeStatus>) {
     for condition in conditions {
         if ![types::READY, types::RECONCILING, types::STALLED].contains(&&*condition.type_) {
@@ -84,7 +85,7 @@ pub fn refine_reason(conditions: &mut [Condition], nodes: &BTreeMap<String, Node
         }
         let specific = match Reason::from_condition(condition) {
             Some(Reason::Running) => common_wait(nodes),
-            Some(Reason::NodeFailed | Reason::Stopped) => {
+            Some(Reason::NodeFailed | Reason::Stopped | Reason::RolledBack) => {
                 main_failure(nodes).and_then(|(_, node)| node.cause())
             }
             _ => None,

@@ -8,6 +8,7 @@
 //! | [`nodeopupgrade`] | [`NodeOpUpgrade`], which upgrades nodes through a NodeOp |
 //! | [`osartifact`] | [`OSArtifact`], which builds bootable images |
 //! | [`rollout`] | the fields that control when nodes start, shared by NodeOps and upgrades |
+//! | [`rollback`] | the NodeOp that makes nodes boot their previous image |
 //! | [`conditions`], [`names`] | condition types and reasons; labels, annotations and finalizers |
 //! | [`monitoring`] | what the metrics of NodeOps and upgrades say about a status |
 //! | [`agent`] | the arguments and result codes of the node agent |
@@ -46,6 +47,7 @@ pub mod nodeopupgrade;
 mod operation_reason;
 pub mod osartifact;
 mod resources;
+pub mod rollback;
 pub mod rollout;
 mod schema;
 

@@ -119,6 +119,11 @@ pub const ANNOTATION_UNVERIFIED: &str = "operator.kairos.io/unverified";
 /// needs repair while it runs that system.
 pub const ANNOTATION_FAILED_SYSTEM: &str = "operator.kairos.io/failed-system";
 
+/// Annotation on a Node: an upgrade is installing an image there, and has not verified it. While
+/// the annotation exists, the rollback watchdog does not keep the image, and eventually boots the
+/// previous one. An administrator removes it to keep the image. Its value is internal.
+pub const ANNOTATION_PENDING_VERIFICATION: &str = "operator.kairos.io/pending-verification";
+
 /// Label with the system that a node has booted, such as `active` or `passive`.
 pub const LABEL_BOOT_STATE: &str = "kairos.io/boot-state";
 
@@ -176,7 +181,12 @@ pub const ENV_NODE_IS_NEW: &str = "NODE_IS_NEW";
 /// not set.
 pub const ENV_NODE_IS_UNVERIFIED: &str = "NODE_IS_UNVERIFIED";
 
-/// Environment variable of the verification: its timeout, which includes the start of its Pod.
+/// Environment variable of the command: `yes` if an upgrade has failed with the system that the
+/// node runs, so that a later rollback must not return to that system. Otherwise not set.
+pub const ENV_NODE_RUNS_FAILED_SYSTEM: &str = "NODE_RUNS_FAILED_SYSTEM";
+
+/// Environment variable of the command and the verification: the timeout of the verification, which
+/// includes the start of its Pod. Not set if the operation has no verify command.
 pub const ENV_VERIFY_TIMEOUT_SECONDS: &str = "VERIFY_TIMEOUT_SECONDS";
 
 /// Environment variable of the preflight: when the Node was created, in seconds since 1970.

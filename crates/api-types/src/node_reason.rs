@@ -92,6 +92,9 @@ pub enum NodeReason {
     Protected,
     /// Wait: the command succeeded, and volumes of evicted Pods are still attached to the node.
     VolumesAttached,
+    /// Wait: a Pod cannot start with an image that has failed its verification, and the node is
+    /// going to fall back to its previous image.
+    FallbackPending,
     /// Warning: the host rejected the reboot request, or the reboot Pod reached its deadline.
     RebootRequestFailed,
     /// Warning: the host was reset without an orderly shutdown.

@@ -14,6 +14,7 @@ mod advanced;
 mod cause;
 mod check;
 mod drain;
+mod fallback;
 mod image;
 mod inputs;
 mod readable_parts;
@@ -26,6 +27,7 @@ pub(crate) use cause::common_wait;
 pub use cause::{held_up_nodes, main_failure};
 pub use check::{PreflightCommand, VerifyCommand};
 pub use drain::DrainOptions;
+pub use fallback::{FallbackPhase, NodeFallback};
 pub use image::{ImageSource, PendingLookup, ResolvedImage, digest_in};
 pub use inputs::{InputMount, InputVolume, Inputs};
 pub use status::{

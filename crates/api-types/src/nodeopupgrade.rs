@@ -7,16 +7,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::{OverridableCheck, UpgradeStage};
 use crate::names::LABEL_NODEOPUPGRADE;
-use crate::nodeop::default_reboot_timeout_seconds;
+use crate::nodeop::{NodeOp, default_reboot_timeout_seconds};
 use crate::resources::PodResources;
+use crate::rollback::is_rollback;
 use crate::rollout::Rollout;
 
 mod drain;
+mod rollback;
 mod status;
 mod version;
 
 pub use crate::concurrency::Concurrency;
 pub use drain::UpgradeDrainOptions;
+pub use rollback::{RollbackNode, RollbackPhase, RollbackStatus};
 pub use status::{
     AcceptedRequest, Deferral, HistoryEntry, NodeOpUpgradeStatus, PendingRetry, RecoveryNode,
     RecoveryStatus, UpgradePhase, UpgradeResult,
@@ -71,6 +74,12 @@ pub use version::target_version;
         description = "Nodes that failed"
     ),
     printcolumn(
+        name = "Rolled-Back",
+        type_ = "string",
+        json_path = ".status.rollback.rolledBack",
+        description = "Failed nodes that are back on their previous image"
+    ),
+    printcolumn(
         name = "Age",
         type_ = "date",
         json_path = ".metadata.creationTimestamp",
@@ -105,6 +114,13 @@ pub use version::target_version;
 #[x_kube(validation = Rule::new(
     "!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))"
 ).message(crate::rollout::FAILURE_MESSAGE))]
+#[x_kube(validation = Rule::new(
+    "!self.rollbackOnFailure || \
+     !has(self.maxFailures) && (!has(self.stopOnFailure) || self.stopOnFailure)"
+).message(
+    "rollbackOnFailure needs an upgrade that stops at its first failure; remove maxFailures and \
+     stopOnFailure: false, or set rollbackOnFailure to false"
+))]
 #[x_kube(validation = Rule::new(
     "!has(self.rebootTimeoutSeconds) || !self.upgradeActive || self.fallbackAfterSeconds == 0 || \
      self.rebootTimeoutSeconds >= 300 + 2 * self.fallbackAfterSeconds"
@@ -149,6 +165,13 @@ pub struct NodeOpUpgradeSpec {
     /// field, no worker is upgraded after a control-plane node has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_on_failure: Option<bool>,
+
+    /// If the upgrade fails, roll the failed nodes back to their previous image, with a drain and a
+    /// reboot. Nodes that have succeeded keep the new image, and the upgrade stays Failed. The
+    /// rollback ignores maintenanceWindows and healthChecks, but obeys paused and
+    /// PodDisruptionBudgets. Cannot be combined with stopOnFailure: false or maxFailures.
+    #[serde(default)]
+    pub rollback_on_failure: bool,
 
     /// Upgrade the active system, which the node normally boots, and reboot into it.
     #[serde(default = "default_true")]
@@ -207,8 +230,8 @@ pub struct NodeOpUpgradeSpec {
     pub paused: bool,
 
     /// Seconds after which a node automatically falls back to its previous image if it has not
-    /// joined the cluster with the new one. A node that cannot reach the API server waits twice as
-    /// long. 0 disables this fallback.
+    /// joined the cluster with the new one, or has joined but has not passed its verification. A
+    /// node that cannot reach the API server waits twice as long. 0 disables this fallback.
     #[serde(default = "default_fallback_after_seconds")]
     #[schemars(range(min = 0, max = 86_400))]
     #[x_kube(validation = Rule::new("self == 0 || self >= 300").message(
@@ -285,6 +308,12 @@ pub fn upgrade_name(node_op: &impl Resource) -> Option<&str> {
     let annotations = metadata.annotations.as_ref();
     let full_name = annotations.and_then(|annotations| annotations.get(LABEL_NODEOPUPGRADE));
     Some(full_name.unwrap_or(label))
+}
+
+/// Returns `true` for the NodeOp with which an upgrade installs its image and reboots into it. The
+/// upgrade's other NodeOps write the recovery system, or roll nodes back.
+pub fn installs_image(node_op: &NodeOp) -> bool {
+    upgrade_name(node_op).is_some() && node_op.spec.reboot_on_success && !is_rollback(&node_op.spec)
 }
 
 fn default_concurrency() -> Concurrency {

@@ -90,6 +90,12 @@ pub enum Reason {
     UpgradingRecovery,
     /// The active system of all nodes is upgraded, but the recovery system of a node is not.
     RecoveryFailed,
+    /// The upgrade has failed, and its failed nodes are being rolled back.
+    RollingBack,
+    /// The upgrade has failed, and its failed nodes are back on their previous image.
+    RolledBack,
+    /// The upgrade has failed, and a node that it has changed was not rolled back.
+    RollbackFailed,
 }
 
 impl Reason {

@@ -30,6 +30,7 @@ mod control_plane;
 mod enter;
 mod files;
 pub mod image;
+mod last_upgrade;
 mod log;
 mod pe;
 mod power;

@@ -4,7 +4,7 @@
 //! rollback. Each step therefore chroots into the node's root and runs the node's own commands.
 
 use anyhow::Context as _;
-use api_types::agent::{NodeRole, Step, StepResult};
+use api_types::agent::{NodeRole, Step, StepResult, UpgradeCode};
 use api_types::names::{ENV_NODE_IS_UNVERIFIED, ENV_NODE_ROLE};
 use kairos_host::boot::{Boot, BootState};
 use kairos_host::boot_loader::{self, BootLoader, Slot, grub};
@@ -14,8 +14,10 @@ use kairos_host::root::HostRoot;
 
 use crate::container::{Container, Exit};
 use crate::control_plane::{self, ComponentList};
+use crate::last_upgrade::{self, PreviousImage};
 use crate::pe::PeFile;
 use crate::trusted_boot::RunningSystem;
+use crate::upgrade::watchdog;
 
 /// The directories of the node in which commands are searched.
 const NODE_PATH: [&str; 4] = ["usr/sbin", "usr/bin", "sbin", "bin"];
@@ -31,23 +33,28 @@ const DATASTORES: [&str; 5] = [
 const USE_CONSOLE: &str = "Choose the entry Kairos (fallback) at the console of the node.";
 const UPGRADE: &str = "Upgrade the node to a working image.";
 
-/// Arguments of the `rollback` subcommand. [`api_types::agent::rollback_command`] builds them.
+/// Arguments of the `rollback` subcommand. [`api_types::rollback::RollbackScope`] builds them.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RollbackArgs {
     /// The step to run: preflight, apply or verify.
     pub step: Step,
+
+    /// Change the node only if its image was installed for this request of an upgrade. The
+    /// preflight then skips a node that cannot be rolled back, so that the other nodes still are.
+    #[arg(long, value_name = "ID")]
+    pub installed_for: Option<String>,
 }
 
 /// Runs one step of a rollback.
 pub fn run(args: &RollbackArgs, container: &Container<'_>) -> Exit {
-    run_step(args.step, container).unwrap_or_else(|failure| failure)
+    run_step(args, container).unwrap_or_else(|failure| failure)
 }
 
 fn failure(cause: impl Into<String>, next_step: &str) -> Exit {
     Exit::failure(StepResult::plain(cause).with_next_step(next_step))
 }
 
-fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
+fn run_step(args: &RollbackArgs, container: &Container<'_>) -> Result<Exit, Exit> {
     let root = container.kernel.change_root(container.host_directory()?);
     let host = HostRoot::open(&root.context("failed to change the root to that of the node")?)?;
     let path = std::env::join_paths(NODE_PATH.map(|directory| host.join(directory)))
@@ -55,37 +62,28 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
     let commands = container.commands.with_variable("PATH", path);
     let boot = Boot::read(&host)?;
     let loader = boot_loader::detect(&host, &boot);
-    match step {
+    let check_scope = || match &args.installed_for {
+        Some(request) => check_last_upgrade(&host, &*loader, request),
+        None => Ok(()),
+    };
+    match args.step {
         Step::Preflight => {
-            check_passive_image(&boot, &*loader)?;
-            let uki = boot
-                .is_trusted()
-                .then(|| passive_uki(&host, &boot))
-                .transpose()?;
-            let role: NodeRole = container
-                .variable(ENV_NODE_ROLE)?
-                .parse()
-                .context("failed to read the role of the node")?;
-            if has_datastore(&host, role) {
-                let passive = match uki {
-                    Some(uki) => uki.release().ok_or_else(|| {
-                        failure(
-                            "The version of the previous image cannot be read.",
-                            USE_CONSOLE,
-                        )
-                    })?,
-                    None => passive_release(&host, &commands)?,
-                };
-                check_kubernetes_minor(&Release::read(&host)?, &passive)?;
+            let checked =
+                check_scope().and_then(|()| preflight(container, &host, &boot, &commands));
+            match checked {
+                Err(rejection) if args.installed_for.is_some() => Ok(skip(rejection)),
+                checked => checked,
             }
-            Ok(Exit::SILENT)
         }
         Step::Apply => {
+            // The node may have been upgraded during the drain.
+            check_scope()?;
             // Check the passive UKI again, because the EFI partition may have changed during the
             // drain.
             if boot.is_trusted() {
                 passive_uki(&host, &boot)?;
             }
+            watchdog::announce_rollback(&host);
             if let Err(error) = loader.fall_back(&commands) {
                 return Err(failure(
                     format!("The boot entry could not be changed: {error:#}."),
@@ -122,6 +120,70 @@ fn run_step(step: Step, container: &Container<'_>) -> Result<Exit, Exit> {
     }
 }
 
+/// Fails unless the node still has the image that was installed for this request, and a previous
+/// image that has not failed.
+fn check_last_upgrade(host: &HostRoot, loader: &dyn BootLoader, request: &str) -> Result<(), Exit> {
+    match last_upgrade::previous_image(host, loader, request) {
+        Some(PreviousImage::Working) => Ok(()),
+        Some(PreviousImage::Failed) => Err(failure(
+            "The previous image has failed on this node too.",
+            UPGRADE,
+        )),
+        None => Err(failure(
+            "The node's last upgrade was not this one, so its previous image is not the one that \
+             this upgrade has replaced.",
+            "If the node does not work, upgrade it to a working image.",
+        )),
+    }
+}
+
+/// Checks that the node can boot its previous image, and may. A node that already does is reported
+/// as up to date, so that the controller only verifies it.
+fn preflight(
+    container: &Container<'_>,
+    host: &HostRoot,
+    boot: &Boot,
+    commands: &Commands,
+) -> Result<Exit, Exit> {
+    let loader = boot_loader::detect(host, boot);
+    if boot.state == BootState::Passive && loader.has_fallen_back()? {
+        return Ok(Exit::success(StepResult::new(
+            UpgradeCode::UpToDate,
+            "The node runs its previous image already, and boots it until the next upgrade.",
+        )));
+    }
+    check_passive_image(boot, &*loader)?;
+    let uki = boot
+        .is_trusted()
+        .then(|| passive_uki(host, boot))
+        .transpose()?;
+    let role: NodeRole = container
+        .variable(ENV_NODE_ROLE)?
+        .parse()
+        .context("failed to read the role of the node")?;
+    if has_datastore(host, role) {
+        let passive = match uki {
+            Some(uki) => uki.release().ok_or_else(|| {
+                failure(
+                    "The version of the previous image cannot be read.",
+                    USE_CONSOLE,
+                )
+            })?,
+            None => passive_release(host, commands)?,
+        };
+        check_kubernetes_minor(&Release::read(host)?, &passive)?;
+    }
+    Ok(Exit::SILENT)
+}
+
+/// Turns the rejection of a node into a skip with the same explanation.
+fn skip(rejection: Exit) -> Exit {
+    let result = rejection.result.unwrap_or_default();
+    // The status shows the next step only of a failure, so it becomes part of the text.
+    let text = format!("{} {}", result.text, result.next_step.unwrap_or_default());
+    Exit::success(StepResult::new(UpgradeCode::NotRolledBack, text.trim_end()))
+}
+
 /// Fails unless the control-plane components from before a failed upgrade are back. After two bad
 /// images in a row, the previous image is the first bad image, and may lack a component too.
 /// Returns a warning if the components cannot be checked.
@@ -139,12 +201,6 @@ fn verify_components(container: &Container<'_>, host: &HostRoot) -> Result<Optio
 
 fn check_passive_image(boot: &Boot, loader: &dyn BootLoader) -> Result<(), Exit> {
     match boot.state {
-        BootState::Passive if loader.has_fallen_back()? => {
-            return Err(failure(
-                "The node runs its previous image already, and boots it until the next upgrade.",
-                "To change its image, upgrade the node.",
-            ));
-        }
         // If the passive image was selected at the console, the active one would boot next.
         BootState::Passive | BootState::Active if !boot.runs_in_memory() => {}
         _ => {

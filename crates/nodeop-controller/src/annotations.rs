@@ -3,9 +3,11 @@
 //! - `claims`: which operation may disrupt a node, and which operation has cordoned it.
 //! - `marks`: what an unfinished or failed upgrade has left on a node.
 //! - `repair`: which nodes need repair, according to their cordons and marks.
+//! - `verification`: whether the rollback watchdog of a node may keep its new image.
 //!
 //! May use `context` and what it uses.
 
 pub(crate) mod claims;
 pub(crate) mod marks;
 pub(crate) mod repair;
+pub(crate) mod verification;

@@ -114,7 +114,8 @@ async fn watch_and_reconcile(runtime: Runtime, mut args: Args) -> anyhow::Result
     let metrics = context.metrics.reconciles.clone();
     let reconciler = |node_op: Arc<WatchedNodeOp>| {
         let context = Arc::clone(&context);
-        async move { reconcile::reconcile(&node_op, &context).await }
+        // Boxed, because the future is large.
+        async move { Box::pin(reconcile::reconcile(&node_op, &context)).await }
     };
     run_controller(controller, &runtime, "a nodeop", &metrics, reconciler).await;
     Ok(())

@@ -17,8 +17,8 @@ use api_types::names::{
     AGENT_CONTAINER, ANNOTATION_UNVERIFIED, CONTAINER_NAME, COPY_AGENT_CONTAINER,
     ENV_API_SERVER_VERSIONS, ENV_HOST_DIR, ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT,
     ENV_NODE_IS_DRAINED, ENV_NODE_IS_NEW, ENV_NODE_IS_UNVERIFIED, ENV_NODE_NAME, ENV_NODE_ROLE,
-    ENV_VERIFY_TIMEOUT_SECONDS, ENV_WORKER_VERSIONS, LABEL_EXCLUDE_FROM_BACKUP, LABEL_NODE,
-    LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT, VALUE_TRUE,
+    ENV_NODE_RUNS_FAILED_SYSTEM, ENV_VERIFY_TIMEOUT_SECONDS, ENV_WORKER_VERSIONS,
+    LABEL_EXCLUDE_FROM_BACKUP, LABEL_NODE, LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT, VALUE_TRUE,
 };
 use api_types::nodeop::{NodeOp, NodeOpSpec, digest_in};
 use clap::builder::NonEmptyStringValueParser;
@@ -43,6 +43,7 @@ use crate::state::image::{self, PullPolicy, Request};
 use crate::state::observed::{
     IMAGE_CONTAINER, annotation, boot_id, is_control_plane, kubelet_version, readiness,
 };
+use crate::state::system::runs_failed_system;
 
 /// Maximum characters of a label value.
 /// <https://kubernetes.io/docs/concepts/overview/working-with-objects/labels/#syntax-and-character-set>
@@ -261,6 +262,13 @@ pub fn job(
     environment.push(variable(ENV_NODE_ROLE, role.as_ref()));
     if current.is_some_and(|node| annotation(node, ANNOTATION_UNVERIFIED).is_some()) {
         environment.push(variable(ENV_NODE_IS_UNVERIFIED, "yes"));
+    }
+    if current.is_some_and(runs_failed_system) {
+        environment.push(variable(ENV_NODE_RUNS_FAILED_SYSTEM, "yes"));
+    }
+    if let Some(verify) = &spec.verify {
+        let seconds = verify.active_deadline_seconds.to_string();
+        environment.push(variable(ENV_VERIFY_TIMEOUT_SECONDS, &seconds));
     }
     let metadata = metadata(node_op, node, job_name(node_op, node), None);
     let mut pod_metadata = ObjectMeta {

@@ -35,7 +35,7 @@ use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::rollout::selection::{self, Selection, View};
 use crate::rollout::{
-    after_last_node, audit, gates, new_nodes, preview, restore, status, validate,
+    after_last_node, audit, fallbacks, gates, new_nodes, preview, restore, status, validate,
 };
 use crate::state::blocker::Blocker;
 use crate::state::entry::{StepOutcome, is_finished, is_in_progress, new_entry};
@@ -97,7 +97,10 @@ async fn run_pass(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     });
     let corrected = match restored.or_else(|| status::adopted(node_op, now)) {
         Some(finished) => Some(finished),
-        None => prune_deleted_nodes(context, node_op).await,
+        None => match follow_fallbacks(context, node_op).await? {
+            Some(followed) => Some(followed),
+            None => prune_deleted_nodes(context, node_op).await,
+        },
     };
     if let Some(corrected) = corrected {
         let written = write_status(context, node_op, corrected).await?;
@@ -369,6 +372,26 @@ fn has_new_nodes(context: &Context, node_op: &NodeOp) -> bool {
     has_work.unwrap_or_default()
 }
 
+/// Returns the next status if a failed node has fallen back, or no longer will.
+async fn follow_fallbacks(context: &Context, node_op: &NodeOp) -> Result<Option<NodeOpStatus>> {
+    let Some(before) = node_op
+        .status
+        .as_ref()
+        .filter(|status| fallbacks::are_pending(status))
+    else {
+        return Ok(None);
+    };
+    let owner = Owner::from_node_op(node_op);
+    let cached = context.nodes();
+    let mut live = BTreeMap::new();
+    for name in fallbacks::possibly_outdated(before, &owner, &cached) {
+        live.insert(name.clone(), claims::read_node(context, name).await?);
+    }
+    let mut after = before.clone();
+    fallbacks::follow(&mut after, &owner, &live);
+    Ok((after != *before).then_some(after))
+}
+
 /// Returns the status without the entries of deleted Nodes, if the operation includes new nodes and
 /// has such entries. An operation that has stopped keeps the entries, because they explain why it
 /// has stopped.
@@ -504,9 +527,9 @@ async fn delete_pods_of_completed_nodes(
     Ok(())
 }
 
-/// Cleans up after a finished operation. Unless the operation includes new nodes or waits for its
-/// post-rollout Job, it is reconciled again only after an edit, and that only updates
-/// `observedGeneration`.
+/// Cleans up after a finished operation. Unless the operation includes new nodes, or waits for its
+/// post-rollout Job or for a fallback, it is reconciled again only after an edit, and that only
+/// updates `observedGeneration`.
 async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     let uid = node_op.uid().unwrap_or_default();
     let generation = node_op.metadata.generation;
@@ -542,7 +565,7 @@ async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     if let Some(delay) = post_rollout.recheck {
         return Ok(AfterPass::Done(Outcome::Waiting(delay)));
     }
-    if node_op.spec.rollout.include_new_nodes {
+    if node_op.spec.rollout.include_new_nodes || fallbacks::are_pending(&status) {
         context.pacing.pause(&uid, status.node_statuses.len());
         return Ok(AfterPass::Done(Outcome::Idle));
     }

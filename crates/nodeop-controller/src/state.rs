@@ -11,6 +11,7 @@ pub(crate) mod placement;
 pub(crate) mod reason;
 pub(crate) mod requeue;
 pub(crate) mod stall;
+pub(crate) mod system;
 pub(crate) mod text;
 pub(crate) mod timeouts;
 pub(crate) mod unreadable;

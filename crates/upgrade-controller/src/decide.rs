@@ -11,6 +11,7 @@ mod precedence;
 mod recovery;
 mod request;
 mod restore;
+mod rollback;
 
 use api_types::agent::UpgradeStage;
 use api_types::conditions::{self, Reason, types};
@@ -54,7 +55,27 @@ pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
         return Plan::update(restore::status(upgrade, end, now), Then::DecideAgain);
     }
     let node_op = observed.node_op.filter(|node_op| is_own(node_op, upgrade));
-    match Change::classify(upgrade) {
+    match decide_attempt(observed, node_op, before, now) {
+        Plan::UpdateStatus(mut status, then)
+            if then != Then::DecideAgain && !needs_new_node_op(upgrade) =>
+        {
+            if let Some(node_op) = node_op {
+                status::follow_fallbacks(&mut status, node_op);
+            }
+            rollback::follow(observed, *status, then, now)
+        }
+        plan => plan,
+    }
+}
+
+/// Decides how the attempt to install the image continues. `node_op` is the upgrade's own NodeOp.
+fn decide_attempt(
+    observed: &Observed<'_>,
+    node_op: Option<&NodeOp>,
+    before: NodeOpUpgradeStatus,
+    now: Timestamp,
+) -> Plan {
+    match Change::classify(observed.upgrade) {
         Change::InPlace | Change::Deferred => proceed(observed, node_op, before, now),
         Change::Held => hold::follow(observed, node_op, before, now),
         Change::Replace => match &observed.precedence.superseding {
@@ -113,10 +134,12 @@ fn restart(
             return Plan::update(status, Then::DecideAgain);
         }
     }
-    recovery::remove(observed, now).unwrap_or_else(|| match node_op {
-        Some(node_op) => replace(observed, node_op, now),
-        None => start(observed, now),
-    })
+    rollback::remove(observed, now)
+        .or_else(|| recovery::remove(observed, now))
+        .unwrap_or_else(|| match node_op {
+            Some(node_op) => replace(observed, node_op, now),
+            None => start(observed, now),
+        })
 }
 
 /// Returns `true` if an upgrade is finished and no new work is requested.
@@ -136,7 +159,7 @@ pub(crate) fn is_orphan(node_op: &impl Resource, upgrade: &NodeOpUpgrade) -> boo
 /// upgrade is gone, which the finalizer of another client can delay.
 fn cancel(observed: &Observed<'_>, mut status: NodeOpUpgradeStatus, now: Timestamp) -> Plan {
     let upgrade = observed.upgrade;
-    if status.node_op_name.is_some() && !is_terminal(&status) {
+    if status.node_op_name.is_some() && !is_terminal(&status) || status::is_rolling_back(&status) {
         let message = "The upgrade is being deleted. No further node is upgraded or rebooted. If \
                        the object remains, check its finalizers.";
         status.current = None;
@@ -149,7 +172,7 @@ fn cancel(observed: &Observed<'_>, mut status: NodeOpUpgradeStatus, now: Timesta
     {
         return Plan::report(status);
     }
-    let remaining = [observed.node_op, observed.recovery_op]
+    let remaining = [observed.node_op, observed.recovery_op, observed.rollback_op]
         .into_iter()
         .flatten()
         .find(|node_op| is_own(node_op, upgrade) && node_op.metadata.deletion_timestamp.is_none());

@@ -7,7 +7,7 @@ use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::stored::{self, Stored};
 
-use crate::build::node_op::recovery_name;
+use crate::build::node_op::{recovery_name, rollback_name};
 use crate::context::Context;
 use crate::decide::{Precedence, needs_new_node_op, yields_to_later_upgrades};
 use crate::summaries::WatchedUpgrade;
@@ -18,6 +18,8 @@ pub(crate) struct Related {
     pub(crate) node_op: Option<NodeOp>,
     /// The NodeOp for the recovery system, if the upgrade may have one.
     pub(crate) recovery_op: Option<NodeOp>,
+    /// The NodeOp for the rollback, if the upgrade may have one.
+    pub(crate) rollback_op: Option<NodeOp>,
     /// The other upgrades that take precedence.
     pub(crate) precedence: Precedence,
 }
@@ -31,7 +33,13 @@ pub(crate) async fn observe(context: &Context, upgrade: &NodeOpUpgrade) -> Resul
     } else {
         None
     };
-    let precedence = if needs_new_node_op(upgrade) || upgrade.spec.rollout.include_new_nodes {
+    // The same holds for `status.rollback`.
+    let rollback_op = if status.is_some_and(|status| status.rollback.is_some()) {
+        read_node_op(context, upgrade, &rollback_name(upgrade)).await?
+    } else {
+        None
+    };
+    let precedence = if needs_new_node_op(upgrade) || yields_to_later_upgrades(upgrade) {
         read_others(context, upgrade).await?
     } else {
         Precedence::default()
@@ -39,6 +47,7 @@ pub(crate) async fn observe(context: &Context, upgrade: &NodeOpUpgrade) -> Resul
     Ok(Related {
         node_op: read_node_op(context, upgrade, &upgrade.name_any()).await?,
         recovery_op,
+        rollback_op,
         precedence,
     })
 }

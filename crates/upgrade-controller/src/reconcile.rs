@@ -15,7 +15,7 @@ use crate::decide::{Action, Observed, Plan, Then, decide, is_orphan, record_end}
 use crate::metrics::NodeLabels;
 use crate::observe::{observe, read_upgrade};
 use crate::status::{
-    Report, is_terminal, reports, with_after_last_node, with_coverage, write_after,
+    Report, is_rolling_back, is_terminal, reports, with_after_last_node, with_coverage, write_after,
 };
 use crate::summaries::WatchedUpgrade;
 
@@ -54,6 +54,7 @@ pub(crate) async fn reconcile(watched: &WatchedUpgrade, context: &Context) -> Re
             upgrade: &upgrade,
             node_op: related.node_op.as_ref(),
             recovery_op: related.recovery_op.as_ref(),
+            rollback_op: related.rollback_op.as_ref(),
             precedence: &related.precedence,
             rejection: rejection.as_deref(),
             settings: &context.settings,
@@ -186,7 +187,10 @@ fn requeue(
     if rejection.is_some() {
         // Poll, because a change of a quota or a policy triggers no reconcile.
         Next::After(delay.min(RETRY))
-    } else if is_terminal(status) && !upgrade.spec.rollout.include_new_nodes {
+    } else if is_terminal(status)
+        && !is_rolling_back(status)
+        && !upgrade.spec.rollout.include_new_nodes
+    {
         Next::OnChange
     } else {
         Next::After(delay)

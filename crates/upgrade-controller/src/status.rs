@@ -3,6 +3,7 @@
 
 mod after_last_node;
 mod coverage;
+mod rollback;
 mod transitions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::agent::{UpgradeCode, UpgradeStage, WatchdogBlocker, code_of};
 use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, types};
 use api_types::nodeop::{
-    NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeState, NodeStatus, digest_in,
+    FallbackPhase, NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeState, NodeStatus,
+    digest_in,
 };
 use api_types::nodeopupgrade::{
     HistoryEntry, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, UpgradeResult, target_version,
@@ -23,6 +25,7 @@ use operator_runtime::text::one_line;
 
 pub(crate) use after_last_node::with_after_last_node;
 pub(crate) use coverage::{Results, with_coverage};
+pub(crate) use rollback::{follow_fallbacks, with_rollback};
 pub(crate) use transitions::{Report, reports};
 
 /// Maximum length of a condition's message, in bytes.
@@ -48,11 +51,18 @@ const MANUAL_FALLBACK: &str = "To boot the previous image, run";
 const SELECT_FALLBACK_IN_GRUB: &str = "grub2-editenv /oem/grubenv set next_entry=fallback";
 const SELECT_FALLBACK_IN_SYSTEMD_BOOT: &str = "kairos-agent bootentry --select fallback";
 
-/// Returns `true` if the upgrade is finished. The Go operator wrote only a phase.
+/// Returns `true` if the upgrade has its result, even if a rollback still follows. The Go operator
+/// wrote only a phase.
 pub(crate) fn is_terminal(status: &NodeOpUpgradeStatus) -> bool {
     let terminal_phases = [Some(UpgradePhase::Completed), Some(UpgradePhase::Failed)];
     has_finished(&status.conditions)
+        || status.rollback.is_some()
         || is_from_go_operator(status) && terminal_phases.contains(&status.phase)
+}
+
+/// Returns `true` if the upgrade has failed, and its conditions still wait for the rollback.
+pub(crate) fn is_rolling_back(status: &NodeOpUpgradeStatus) -> bool {
+    status.rollback.is_some() && !has_finished(&status.conditions)
 }
 
 /// Returns `true` if the status has no Complete condition, which the Go operator never writes.
@@ -184,7 +194,11 @@ fn all_nodes(
     for (name, mut entry) in reported {
         // A node that has never rebooted has not tried the new system, so it needs no fallback.
         let has_rebooted = entry.state != Some(NodeState::NotRebooted);
-        if entry.reason == Some(NodeReason::RebootTimedOut) && has_rebooted {
+        // If the node has come back since, the message already says what becomes of it.
+        let is_down = entry.fallback.as_ref().is_none_or(|fallback| {
+            fallback.phase == FallbackPhase::Pending && fallback.time.is_none()
+        });
+        if entry.reason == Some(NodeReason::RebootTimedOut) && has_rebooted && is_down {
             let report = entry.report.as_deref().unwrap_or_default();
             let blocker = code_of::<WatchdogBlocker>(report);
             let select = match blocker {
@@ -288,7 +302,7 @@ fn add_history_entry(status: &mut NodeOpUpgradeStatus, image: String, digest: Op
         Some(failed) if failed.reason == Reason::Replaced => UpgradeResult::Replaced,
         Some(_) => UpgradeResult::Failed,
     };
-    let failed_nodes = nodes
+    let failed_nodes: Vec<String> = nodes
         .iter()
         .filter(|(_, phase, reason)| {
             *phase == NodePhase::Failed && *reason != Some(NodeReason::Replaced)
@@ -302,6 +316,7 @@ fn add_history_entry(status: &mut NodeOpUpgradeStatus, image: String, digest: Op
         digest: digest.or(resolved),
         result,
         time: status.completion_time.clone(),
+        rolled_back_nodes: rollback::rolled_back_among(status, &failed_nodes),
         failed_nodes,
     };
     let history = &mut status.history;
@@ -425,9 +440,14 @@ pub(crate) fn write_after(
         found.map(|found| found.reason.clone())
     };
     let recovery_op = |status: &NodeOpUpgradeStatus| status.recovery.as_ref()?.node_op_name.clone();
+    let rollback_op = |status: &NodeOpUpgradeStatus| {
+        let rollback = status.rollback.as_ref()?;
+        Some((rollback.node_op_name.clone(), rollback.is_finished()))
+    };
     let is_urgent = before.phase != after.phase
         || before.observed_generation != after.observed_generation
-        // The controller's next actions depend on these three fields.
+        // The controller's next actions depend on these four fields.
+        || rollback_op(before) != rollback_op(after)
         || recovery_op(before) != recovery_op(after)
         || before.node_op_name != after.node_op_name
         || before.accepted != after.accepted

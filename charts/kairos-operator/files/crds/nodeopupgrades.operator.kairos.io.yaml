@@ -45,6 +45,11 @@ spec:
      name: Failed
      type: integer
     - 
+     description: Failed nodes that are back on their previous image
+     jsonPath: .status.rollback.rolledBack
+     name: Rolled-Back
+     type: string
+    - 
      description: Time since creation
      jsonPath: .metadata.creationTimestamp
      name: Age
@@ -192,7 +197,7 @@ spec:
            rule: self.all(path, path.matches('^/[^/,][^,]*$') && !path.matches('//|/[.][.]?(/|$)|^/[*]+/?$'))
         fallbackAfterSeconds:
          default: 1800
-         description: Seconds after which a node automatically falls back to its previous image if it has not joined the cluster with the new one. A node that cannot reach the API server waits twice as long. 0 disables this fallback. Defaults to 1800.
+         description: Seconds after which a node automatically falls back to its previous image if it has not joined the cluster with the new one, or has joined but has not passed its verification. A node that cannot reach the API server waits twice as long. 0 disables this fallback. Defaults to 1800.
          format: int32
          maximum: 86400.0
          minimum: 0.0
@@ -444,6 +449,10 @@ spec:
            description: Requests describes the minimum amount of compute resources required.
            type: object
          type: object
+        rollbackOnFailure:
+         default: false
+         description: "If the upgrade fails, roll the failed nodes back to their previous image, with a drain and a reboot. Nodes that have succeeded keep the new image, and the upgrade stays Failed. The rollback ignores maintenanceWindows and healthChecks, but obeys paused and PodDisruptionBudgets. Cannot be combined with stopOnFailure: false or maxFailures. Defaults to false."
+         type: boolean
         stopOnFailure:
          description: Do not start any more nodes once a node has failed. If not set, this is true unless maxFailures is set. Nodes in progress run to completion, unless they are still waiting for their cordon. Workers that were never Ready do not count as failures. Regardless of this field, no worker is upgraded after a control-plane node has failed.
          type: boolean
@@ -477,6 +486,9 @@ spec:
         - 
          message: "stopOnFailure and maxFailures exclude each other; remove stopOnFailure, which means the same as maxFailures: 0"
          rule: "!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))"
+        - 
+         message: "rollbackOnFailure needs an upgrade that stops at its first failure; remove maxFailures and stopOnFailure: false, or set rollbackOnFailure to false"
+         rule: "!self.rollbackOnFailure || !has(self.maxFailures) && (!has(self.stopOnFailure) || self.stopOnFailure)"
         - 
          message: the reboot would time out before the node can fall back; set rebootTimeoutSeconds to at least 300 plus twice fallbackAfterSeconds (default 1800), lower fallbackAfterSeconds, or set it to 0
          rule: "!has(self.rebootTimeoutSeconds) || !self.upgradeActive || self.fallbackAfterSeconds == 0 || self.rebootTimeoutSeconds >= 300 + 2 * self.fallbackAfterSeconds"
@@ -602,6 +614,11 @@ spec:
              - Failed
              - Replaced
             type: string
+           rolledBackNodes:
+            description: The nodes in failedNodes that were rolled back to their previous image.
+            items:
+             type: string
+            type: array
            time:
             description: Time at which the upgrade finished.
             format: date-time
@@ -650,7 +667,7 @@ spec:
          description: The NodeOp that carries out the upgrade, in the same namespace.
          type: string
         nodeStatuses:
-         description: "The state of each node, keyed by node name. Each entry has:\n\nbootID: Unstable. The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.\n\nclaimTime: Unstable. Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\njoinedLater: True if the Node was created after the operation had started.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nnodeUID: Unstable. The UID of the Node when it started, used to detect that another machine has taken its name.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: Unstable. The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootNotAfter: Unstable. Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nrecheck: Unstable. Why the node is verified without running the command. Other nodes wait for its result.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: Unstable. The period for which the node has been continuously Ready, for minReadySeconds.\n\nstall: Unstable. Set while the cordoned node waits for an eviction or a Pod to be allowed.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\ntimers: Unstable. Time that has counted against each timeout so far.\n\nverifiedBootID: Unstable. The ID of the boot in which the node was verified after its reboot. In any other boot, it is verified again.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason.\n\nwatchedUntil: Unstable. Time until which the node is in progress again if it goes down or reboots after its success.\n\nworkloads: Unstable. The state of the node's workloads.\n\nyieldedTo: Unstable. The node for which this one has given up its slot, because its drain had stalled."
+         description: "The state of each node, keyed by node name. Each entry has:\n\nbootID: Unstable. The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.\n\nclaimTime: Unstable. Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\nfailure: Unstable. The part of the message of a failed upgrade that says what has happened. The rest of the message changes when the node falls back or is rolled back.\n\nfallback: The automatic fallback of a node that has failed in an upgrade. Only set if the rollback watchdog was still waiting for the verification of the new image.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\njoinedLater: True if the Node was created after the operation had started.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nnodeUID: Unstable. The UID of the Node when it started, used to detect that another machine has taken its name.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: Unstable. The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootNotAfter: Unstable. Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nrecheck: Unstable. Why the node is verified without running the command. Other nodes wait for its result.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: Unstable. The period for which the node has been continuously Ready, for minReadySeconds.\n\nstall: Unstable. Set while the cordoned node waits for an eviction or a Pod to be allowed.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\ntimers: Unstable. Time that has counted against each timeout so far.\n\nverifiedBootID: Unstable. The ID of the boot in which the node was verified after its reboot. In any other boot, it is verified again.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason.\n\nwatchdogSeconds: Unstable. The seconds for which the node's rollback watchdog waits for the verification, once the node has joined the cluster. Not set if the command has armed no watchdog.\n\nwatchedUntil: Unstable. Time until which the node is in progress again if it goes down or reboots after its success.\n\nworkloads: Unstable. The state of the node's workloads.\n\nyieldedTo: Unstable. The node for which this one has given up its slot, because its drain had stalled."
          type: object
          x-kubernetes-map-type: atomic
          x-kubernetes-preserve-unknown-fields: true
@@ -774,6 +791,46 @@ spec:
            description: The state of each node's recovery system, keyed by node name.
            type: object
            x-kubernetes-map-type: atomic
+         type: object
+        rollback:
+         description: The rollback of the failed nodes. Only set if the upgrade has failed with rollbackOnFailure, after it had started to change a node.
+         properties:
+          nodeOpName:
+           description: The NodeOp that rolls the nodes back, in the same namespace. Not set if there is none.
+           type: string
+          nodes:
+           additionalProperties:
+            description: The rollback of one node.
+            properties:
+             lastUpdated:
+              description: Time at which this entry last changed.
+              format: date-time
+              type: string
+             message:
+              description: What the rollback waits for, or why it was skipped or has failed.
+              type: string
+             phase:
+              description: Pending, Running, RolledBack, Skipped or Failed.
+              enum:
+               - Pending
+               - Running
+               - RolledBack
+               - Skipped
+               - Failed
+              type: string
+             reason:
+              description: The reason for the node's wait or result, as in nodeStatuses.
+              type: string
+             step:
+              description: The node's current step, as in nodeStatuses.
+              type: string
+            type: object
+           description: The rollback of each node that has failed after its upgrade had started, keyed by node name. The node's entry in nodeStatuses keeps the cause of that failure.
+           type: object
+           x-kubernetes-map-type: atomic
+          rolledBack:
+           description: The nodes that are back on their previous image, as one line that is truncated if there are many.
+           type: string
          type: object
         rollout:
          description: The next maintenance window, the state of the pre-rollout Job, and why new nodes are not included. Not set if there is nothing to report.

@@ -49,6 +49,29 @@ pub struct VerifyCommand {
     pub active_deadline_seconds: i32,
 }
 
+impl PreflightCommand {
+    /// Returns a preflight with this command, and with the defaults of all other fields.
+    pub fn new(command: Vec<String>) -> Self {
+        Self {
+            command,
+            image: None,
+            active_deadline_seconds: default_preflight_deadline(),
+            privileged: false,
+        }
+    }
+}
+
+impl VerifyCommand {
+    /// Returns a verification with this command, and with the defaults of all other fields.
+    pub fn new(command: Vec<String>) -> Self {
+        Self {
+            command,
+            image: None,
+            active_deadline_seconds: default_verify_deadline(),
+        }
+    }
+}
+
 fn default_preflight_deadline() -> i32 {
     120
 }

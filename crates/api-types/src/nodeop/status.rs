@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
+use super::fallback::{FallbackPhase, NodeFallback};
 use super::image::ResolvedImage;
 use crate::agent::{NodeRole, UpgradeCode, code_of};
 use crate::node_reason::NodeReason;
@@ -215,6 +216,21 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "CordonOwner")]
     pub cordon: Option<CordonOwner>,
+
+    /// The automatic fallback of a node that has failed in an upgrade. Only set if the rollback
+    /// watchdog was still waiting for the verification of the new image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fallback: Option<NodeFallback>,
+
+    /// Unstable. The part of the message of a failed upgrade that says what has happened. The rest
+    /// of the message changes when the node falls back or is rolled back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+
+    /// Unstable. The seconds for which the node's rollback watchdog waits for the verification,
+    /// once the node has joined the cluster. Not set if the command has armed no watchdog.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watchdog_seconds: Option<i32>,
 
     /// The role of the node. A node that was a control-plane node at any time during the operation
     /// remains one, even if its labels change or its Node is deleted.
@@ -450,6 +466,13 @@ impl NodeStatus {
         self.phase == NodePhase::Failed
             && self.reason != Some(NodeReason::Replaced)
             && self.state.is_some_and(NodeState::is_changed)
+    }
+
+    /// Returns `true` if the node has fallen back to its previous image, before or after it failed.
+    pub fn has_fallen_back(&self) -> bool {
+        let phase = self.fallback.as_ref().map(|fallback| fallback.phase);
+        phase == Some(FallbackPhase::Completed)
+            || self.report.as_deref().and_then(code_of) == Some(UpgradeCode::FellBack)
     }
 
     /// Returns `true` if the node has succeeded but is still watched. The next NodeOp of an upgrade

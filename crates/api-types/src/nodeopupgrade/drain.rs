@@ -4,6 +4,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::nodeop::DrainOptions;
+
 /// Options for evicting Pods from a node before its upgrade. Evictions respect
 /// PodDisruptionBudgets. Pods that these options do not allow to be evicted restart in place when
 /// their PodDisruptionBudget allows it. So do Pods that fit no other node, unless an eviction
@@ -46,6 +48,27 @@ impl Default for UpgradeDrainOptions {
             ignore_daemon_sets: true,
             delete_empty_dir_data: true,
             timeout_seconds: 3600,
+        }
+    }
+}
+
+impl From<&UpgradeDrainOptions> for DrainOptions {
+    fn from(options: &UpgradeDrainOptions) -> Self {
+        let UpgradeDrainOptions {
+            enabled,
+            force,
+            grace_period_seconds,
+            ignore_daemon_sets,
+            delete_empty_dir_data,
+            timeout_seconds,
+        } = *options;
+        Self {
+            enabled,
+            force,
+            grace_period_seconds,
+            ignore_daemon_sets,
+            delete_empty_dir_data,
+            timeout_seconds,
         }
     }
 }

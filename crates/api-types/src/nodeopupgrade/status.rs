@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::NodeOpUpgradeSpec;
+use super::{NodeOpUpgradeSpec, RollbackPhase, RollbackStatus};
 use crate::nodeop::{
     NodeCounts, NodePhase, NodeReason, NodeState, NodeStatus, Phase, ResolvedImage,
 };
@@ -79,6 +79,11 @@ pub struct NodeOpUpgradeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,
 
+    /// The rollback of the failed nodes. Only set if the upgrade has failed with
+    /// rollbackOnFailure, after it had started to change a node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<RollbackStatus>,
+
     /// A later upgrade, as NAMESPACE/NAME. Set once later upgrades have succeeded on all nodes that
     /// this one has left after a failure, or else on all of its nodes. Alerts and dashboards then
     /// ignore its nodes.
@@ -108,6 +113,14 @@ pub struct NodeOpUpgradeStatus {
 }
 
 impl NodeOpUpgradeStatus {
+    /// Returns `true` if `spec.rollbackOnFailure` has returned this node to its previous image.
+    pub fn is_rolled_back(&self, node: &str) -> bool {
+        self.rollback
+            .as_ref()
+            .and_then(|rollback| rollback.nodes.get(node))
+            .is_some_and(|node| node.phase == RollbackPhase::RolledBack)
+    }
+
     /// Returns `true` if the history shows this image as completed, so that an edit may return to
     /// it although it is older.
     pub fn has_completed_with(&self, image: &str) -> bool {
@@ -199,6 +212,10 @@ pub struct HistoryEntry {
     /// The names of the first 50 nodes that failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_nodes: Vec<String>,
+
+    /// The nodes in failedNodes that were rolled back to their previous image.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rolled_back_nodes: Vec<String>,
 }
 
 /// The result of the upgrade to an image.

@@ -5,17 +5,18 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
 use api_types::NodeOp;
-use api_types::agent::{Step, rollback_command};
 use api_types::names::LABEL_NODEOPUPGRADE;
-use api_types::nodeop::{NodeOpStatus, NodeReason, NodeStatus};
+use api_types::nodeop::{NodeOpSpec, NodeOpStatus, NodeReason, NodeStatus};
+use api_types::rollback::{self, RollbackScope};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{LocalObjectReference, Node};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
+use operator_runtime::merge_patch::difference;
 use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
-use crate::build::manifest::{manifest, upgrade_drain_options};
+use crate::build::manifest::manifest;
 use crate::build::rbac::Permissions;
 use crate::build::tags::uses_trusted_boot;
 use crate::client::connection::Connection;
@@ -84,33 +85,18 @@ impl AgentImage {
     }
 }
 
-/// Returns the NodeOp that rolls the selected nodes back, one at a time until one fails. All its
-/// Pods use one image that the nodes already have, because a broken network may be the reason for
-/// the rollback.
+/// Returns the NodeOp that rolls the selected nodes back.
 fn node_op(nodes: &[&str], namespace: Option<&str>, agent_image: &AgentImage) -> Value {
-    let mut node_op = manifest::<NodeOp>(json!({
+    let nodes = nodes.iter().map(|node| (*node).to_owned()).collect();
+    let spec = NodeOpSpec {
+        // A kubelet may ask for the credentials even if it has the image.
+        image_pull_secrets: agent_image.pull_secrets.clone(),
+        ..rollback::spec(nodes, &agent_image.name, &RollbackScope::AnyImage)
+    };
+    manifest::<NodeOp>(json!({
         "metadata": {"generateName": "rollback-", "namespace": namespace},
-        "spec": {
-            "nodeSelector": api_types::nodeop::no_node(),
-            "includeNodes": nodes,
-            "image": agent_image.name,
-            "advanced": {"agentImage": agent_image.name},
-            // Privileged, to read the previous image.
-            "preflight": {"command": rollback_command(Step::Preflight), "privileged": true},
-            "command": rollback_command(Step::Apply),
-            "verify": {"command": rollback_command(Step::Verify)},
-            "cordon": true,
-            "drainOptions": upgrade_drain_options(),
-            "rebootOnSuccess": true,
-            "concurrency": 1,
-            "stopOnFailure": true,
-        },
-    }));
-    // A kubelet may ask for the credentials even if it has the image.
-    if let Some(secrets) = &agent_image.pull_secrets {
-        node_op["spec"]["imagePullSecrets"] = json!(secrets);
-    }
-    node_op
+        "spec": difference(&json!(NodeOpSpec::default()), &json!(spec)),
+    }))
 }
 
 /// Rolls the nodes back.

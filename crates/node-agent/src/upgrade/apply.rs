@@ -16,8 +16,10 @@ use std::io;
 use std::path::Path;
 
 use anyhow::Context as _;
-use api_types::agent::{NodeRole, StepResult, UpgradeCode, UpgradeStage, WatchdogBlocker};
-use api_types::names::ENV_NODE_IS_UNVERIFIED;
+use api_types::agent::{
+    NodeRole, StepResult, UpgradeCode, UpgradeStage, WatchdogBlocker, watchdog_armed,
+};
+use api_types::names::{ENV_NODE_IS_UNVERIFIED, ENV_NODE_RUNS_FAILED_SYSTEM};
 use kairos_host::boot::BootState;
 use kairos_host::boot_loader::{Slot, grub};
 use kairos_host::digest;
@@ -33,6 +35,7 @@ use crate::cause::disk_error_first;
 use crate::container::Exit;
 use crate::control_plane;
 use crate::files::{remove_file, write_atomically};
+use crate::last_upgrade::{LastUpgrade, PreviousImage};
 
 /// Node directories that kairos-agent needs at their usual paths: it finds the disks in /dev, their
 /// mounts in /run, and the boot state in the EFI variables.
@@ -97,13 +100,35 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         Outcome::Installed { warnings: more } => warnings.extend(more),
         Outcome::Failed(exit) => return Ok(exit),
     }
-    let report = match options.fallback_after_seconds {
-        _ if !options.stage.writes_active() => StepResult::default(),
-        Some(seconds) => watchdog_report(watchdog::arm(target, seconds)?),
-        None => report_without_watchdog(target)?,
+    let report = if options.stage.writes_active() {
+        warnings.extend(record_upgrade(target));
+        arm_watchdog(target)?
+    } else {
+        StepResult::default()
     };
     target.container.kernel.sync();
     Ok(success(report, &warnings))
+}
+
+/// Records what the upgrade has installed, for `rollbackOnFailure`. Returns a warning if it cannot.
+fn record_upgrade(target: &Target<'_>) -> Option<String> {
+    let request = target.options.request_id.as_deref()?;
+    // A node that has fallen back keeps its passive image, which is not the image that has failed.
+    let has_failed = target.boot.state == BootState::Active
+        && target
+            .commands
+            .variable(ENV_NODE_RUNS_FAILED_SYSTEM)
+            .is_some();
+    let previous = if has_failed {
+        PreviousImage::Failed
+    } else {
+        PreviousImage::Working
+    };
+    let upgrade = LastUpgrade::new(request, previous, &*target.boot_loader());
+    let error = upgrade.write(&target.node_root).err()?;
+    Some(format!(
+        "The node cannot be rolled back automatically: {error:#}."
+    ))
 }
 
 /// Records the control-plane components that the verification waits for.
@@ -119,16 +144,25 @@ fn record_components(target: &Target<'_>, role: NodeRole) -> anyhow::Result<()> 
     }
 }
 
-fn watchdog_report(blocker: Option<WatchdogBlocker>) -> StepResult {
-    match blocker {
-        None => StepResult::new(UpgradeCode::WatchdogArmed, ""),
-        Some(blocker) => StepResult::new(blocker, watchdog::describe(blocker)),
-    }
+/// Arms the watchdog if the upgrade asks for it, and returns the report about that.
+fn arm_watchdog(target: &Target<'_>) -> anyhow::Result<StepResult> {
+    let Some(seconds) = target.options.fallback_after_seconds else {
+        return report_without_watchdog(target);
+    };
+    let timeouts = watchdog::Timeouts::new(target, seconds);
+    Ok(match watchdog::arm(target, timeouts)? {
+        None => watchdog_armed(timeouts.verify),
+        Some(blocker) => report_blocker(blocker),
+    })
+}
+
+fn report_blocker(blocker: WatchdogBlocker) -> StepResult {
+    StepResult::new(blocker, watchdog::describe(blocker))
 }
 
 fn report_without_watchdog(target: &Target<'_>) -> anyhow::Result<StepResult> {
     Ok(watchdog::blocker_of_grub_fallback(target)?
-        .map(|blocker| watchdog_report(Some(blocker)))
+        .map(report_blocker)
         .unwrap_or_default())
 }
 
@@ -170,12 +204,16 @@ fn install_signed_files(
             .with_next_step("Check the EFI partition of the node, and retry.");
         Outcome::Failed(Exit::failure(result))
     });
-    target.container.kernel.sync();
-    let report = report_without_watchdog(target)?;
-    Ok(match outcome {
-        Outcome::Installed { warnings } => success(report, &[earlier_warnings, warnings].concat()),
+    let exit = match outcome {
+        Outcome::Installed { mut warnings } => {
+            warnings.extend(record_upgrade(target));
+            let report = report_without_watchdog(target)?;
+            success(report, &[earlier_warnings, warnings].concat())
+        }
         Outcome::Failed(exit) => exit,
-    })
+    };
+    target.container.kernel.sync();
+    Ok(exit)
 }
 
 fn prerequisites(target: &Target<'_>) -> CheckResult {

@@ -6,7 +6,7 @@ use api_types::agent::{OverridableCheck, StepResult, UpgradeCode};
 use kairos_host::boot::BootState;
 
 use super::target::{Comparison, Target};
-use super::watchdog::{self, Network};
+use super::watchdog::{self, Milestone, Network};
 use crate::container::Exit;
 use crate::control_plane::{self, ComponentList};
 
@@ -28,22 +28,31 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     let failure = |code, cause: &str, next_step: &str| {
         Ok(Exit::failure(result(code, cause).with_next_step(next_step)))
     };
-    let new = wanted.as_deref().unwrap_or("The new image");
-    let previous = running.as_deref().unwrap_or("its previous image");
+    // Two builds may have the same version, which then tells neither of them apart.
+    let (new, previous) = if wanted == running && target.boot.state != BootState::Active {
+        (None, None)
+    } else {
+        (wanted.as_deref(), running.as_deref())
+    };
+    let new = new.unwrap_or("The new image");
+    let previous = previous.unwrap_or("its previous image");
 
     let state = target.boot.state;
     let fallback = match state {
-        BootState::Passive if watchdog::has_run(target) => {
+        BootState::Passive => {
+            let problem = match watchdog::last_milestone(target) {
+                None => "did not boot",
+                Some(Milestone::Booted) => "did not join the cluster",
+                Some(Milestone::Joined) => "joined the cluster, but was not verified in time",
+                Some(Milestone::Verified) => "joined the cluster, but did not stay Ready",
+            };
             let log = watchdog::saved_journal(target)
                 .map(|path| format!(" Its log is in {path}."))
                 .unwrap_or_default();
             Some(format!(
-                "{new} did not join the cluster.{log} The node is back on {previous}."
+                "{new} {problem}.{log} The node is back on {previous}."
             ))
         }
-        BootState::Passive => Some(format!(
-            "{new} did not boot. The node is back on {previous}."
-        )),
         BootState::Recovery | BootState::LiveCd => Some(format!(
             "{new} did not boot. The node runs its {state} system."
         )),

@@ -1,5 +1,5 @@
-//! Arms the rollback watchdog, which falls back to the passive image if the new system does not
-//! join its cluster. See docs/decisions/watchdog.md.
+//! Arms the rollback watchdog, which falls back to the passive image unless the new system joins
+//! its cluster and is verified. See docs/decisions/watchdog.md.
 //!
 //! The watchdog itself is a shell script, because it runs on a system that may be broken, is
 //! installed atomically as one cloud config, and can be read at the console.
@@ -7,7 +7,8 @@
 use std::fs;
 
 use api_types::agent::{NodeRole, WatchdogBlocker};
-use api_types::names::ENV_NODE_NAME;
+use api_types::names::{ENV_NODE_NAME, ENV_VERIFY_TIMEOUT_SECONDS};
+use kairos_host::root::HostRoot;
 
 use super::target::Target;
 use crate::files::write_atomically;
@@ -21,6 +22,11 @@ const CONFIG: &str = "oem/95_upgrade_watchdog.yaml";
 const STATE_DIRECTORY: &str = "usr/local/.kairos/upgrade-watchdog";
 /// Where the watchdog of a control-plane node reports whether the node has a network.
 const NETWORK: &str = "run/upgrade-watchdog/network";
+/// Tells the watchdog that a rollback has set the boot variables in this boot.
+const ROLLBACK: &str = "run/upgrade-watchdog/rollback";
+/// Time that the operator gets on top of the timeout of the verification, to start it and to record
+/// its result on the Node.
+const VERIFY_MARGIN_SECONDS: u32 = 120;
 /// Maximum number of characters from a file of the node in a message.
 const MAX_QUOTED_CHARACTERS: usize = 200;
 
@@ -68,8 +74,36 @@ pub(super) fn describe(blocker: WatchdogBlocker) -> String {
     )
 }
 
-/// Installs the watchdog with this timeout. Returns the blocker if it cannot be armed.
-pub(super) fn arm(target: &Target<'_>, seconds: u32) -> anyhow::Result<Option<WatchdogBlocker>> {
+/// How long the watchdog waits, in seconds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timeouts {
+    /// From the boot until the node has joined its cluster.
+    join: u32,
+    /// From then until the operator has verified the node.
+    pub(super) verify: u32,
+}
+
+impl Timeouts {
+    /// Returns the timeouts for this value of `fallbackAfterSeconds`. A low value must not cut a
+    /// verification short that is still within its own timeout.
+    pub(super) fn new(target: &Target<'_>, fallback_after_seconds: u32) -> Self {
+        let verification = target
+            .commands
+            .variable(ENV_VERIFY_TIMEOUT_SECONDS)
+            .and_then(|seconds| seconds.parse::<u32>().ok())
+            .unwrap_or_default();
+        Self {
+            join: fallback_after_seconds,
+            verify: fallback_after_seconds.max(verification.saturating_add(VERIFY_MARGIN_SECONDS)),
+        }
+    }
+}
+
+/// Installs the watchdog. Returns the blocker if it cannot be armed.
+pub(super) fn arm(
+    target: &Target<'_>,
+    timeouts: Timeouts,
+) -> anyhow::Result<Option<WatchdogBlocker>> {
     if let Some(blocker) = blocker(target)? {
         return Ok(Some(blocker));
     }
@@ -106,7 +140,7 @@ pub(super) fn arm(target: &Target<'_>, seconds: u32) -> anyhow::Result<Option<Wa
         fs::create_dir_all(&notes)
             .and_then(|()| fs::write(notes.join("previous-version"), format!("{version}\n"))),
     );
-    let config = cloud_config(seconds, arguments.trim_end());
+    let config = cloud_config(timeouts, arguments.trim_end());
     if let Err(error) = write_atomically(&node.join(CONFIG), config.as_bytes()) {
         commands.log(&format!("failed to write /{CONFIG}: {error}"));
         return Ok(Some(WatchdogBlocker::OemReadOnly));
@@ -120,9 +154,18 @@ pub(super) fn disarm(target: &Target<'_>) {
     drop(fs::remove_dir_all(target.node_root.join(STATE_DIRECTORY)));
 }
 
+/// Tells a watchdog that runs in this boot about a rollback, before that changes the boot
+/// variables. The watchdog then neither reboots the node in the next minutes, nor resets those
+/// variables when it ends. It stays armed in case the rollback gets no further.
+pub(crate) fn announce_rollback(host: &HostRoot) {
+    // The directory is missing if no watchdog runs.
+    drop(fs::write(host.join(ROLLBACK), ""));
+}
+
 /// Returns the cloud config that starts the watchdog. It uses initramfs, the only Kairos stage that
 /// runs before systemd reads its units.
-fn cloud_config(seconds: u32, arguments: &str) -> String {
+fn cloud_config(timeouts: Timeouts, arguments: &str) -> String {
+    let Timeouts { join, verify } = timeouts;
     let script = SCRIPT.trim_end().replace('\n', "\n            ");
     format!(
         "#cloud-config
@@ -135,11 +178,11 @@ stages:
           permissions: 0644
           content: |
             [Unit]
-            Description=Boots the previous image again if the new one does not join its cluster
+            Description=Boots the previous image again unless the new one is verified
             [Service]
             Restart=on-failure
             StandardOutput=journal+console
-            ExecStart=/bin/sh /run/upgrade-watchdog/watchdog.sh watch {seconds} {arguments}
+            ExecStart=/bin/sh /run/upgrade-watchdog/watchdog.sh watch {join} {verify} {arguments}
         - path: /run/upgrade-watchdog/watchdog.sh
           permissions: 0600
           content: |
@@ -174,9 +217,23 @@ pub(super) fn network(target: &Target<'_>) -> Network {
     }
 }
 
-/// Returns `true` if the watchdog has run, which it does only if the new system has booted.
-pub(super) fn has_run(target: &Target<'_>) -> bool {
-    !read(target, &format!("{STATE_DIRECTORY}/boots")).is_empty()
+/// How far the new system has got, according to the watchdog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Milestone {
+    Booted,
+    Joined,
+    Verified,
+}
+
+/// Returns `None` if the watchdog has not run, which it does only if the new system has booted.
+pub(super) fn last_milestone(target: &Target<'_>) -> Option<Milestone> {
+    let note = |name: &str| read(target, &format!("{STATE_DIRECTORY}/{name}"));
+    match note("verification").trim() {
+        "done" => Some(Milestone::Verified),
+        "pending" => Some(Milestone::Joined),
+        _ if note("boots").is_empty() => None,
+        _ => Some(Milestone::Booted),
+    }
 }
 
 /// Returns the path on the node of the log that the watchdog saved before it fell back, if it did.

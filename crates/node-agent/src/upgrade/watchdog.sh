@@ -28,7 +28,8 @@ boot_previous_image() {
     [ -n "$writable" ] || on_node mount -o remount,ro "$state" || true
     [ -z "$failed" ]
 }
-# Boots the previous image of a Kairos node again if the new one does not join its cluster.
+# Boots the previous image of a Kairos node again, unless the node joins its cluster with the new
+# image and the operator verifies it.
 # An upgrade installs this POSIX shell script on the node. See docs/decisions/watchdog.md.
 # To stop it, run: rm /oem/95_upgrade_watchdog.yaml
 set -u
@@ -66,7 +67,8 @@ copy_of() {
 }
 
 # Reads the Node with the certificate of the kubelet. Sets $is to joined, to absent if the API
-# server has not seen the kubelet Ready in this boot, and to unknown if it does not answer.
+# server has not seen the kubelet Ready in this boot, and to unknown if it does not answer. Leaves
+# the Node in $answer, without white space.
 read_node() {
     is=unknown
     answer=$(curl --silent --max-time 10 --noproxy '*' --cacert "$(copy_of certificate-authority)" \
@@ -85,7 +87,7 @@ read_node() {
     esac
 }
 
-# Reports whether a default gateway is there. Any request makes the kernel ask for its hardware
+# Succeeds if a default gateway is there. Any request makes the kernel ask for its hardware
 # address, whatever the gateway answers.
 reaches_gateway() {
     for gateway in $(ip route | sed -n 's/^default via \([0-9.]*\) .*/\1/p'); do
@@ -96,7 +98,7 @@ reaches_gateway() {
 }
 
 # Runs before the reboot, with the commands of the new system. Proves that they see whether the node
-# has joined, and prints the arguments of the watchdog except the first.
+# has joined, and prints the arguments of the watchdog except the two timeouts.
 check() {
     node=$1
     for attempt in 1 2 3; do
@@ -126,12 +128,12 @@ read_uptime() {
     now=${now%.*}
 }
 
-# Reports whether the file in /oem is there, and of this upgrade.
+# Succeeds if the file in /oem exists, and belongs to this upgrade.
 is_mine() {
     grep -qs " $new $previous\$" "$config"
 }
 
-# Reports whether the watchdog still has its task: nobody has stopped it, the node runs the system
+# Succeeds if the watchdog still has its task: nobody has stopped it, the node runs the system
 # of this upgrade, and the previous image is there.
 is_needed() {
     is_mine &&
@@ -139,16 +141,35 @@ is_needed() {
         [ "$(system_id active)" = "$new" ] && [ "$(system_id passive)" = "$previous" ]
 }
 
-# Reports whether an administrator upgrades the node at this moment.
+# Succeeds if an administrator upgrades the node at this moment.
 is_upgrading() {
     [ -e "$host$state/cOS/transition.img" ] && grep -q " $state [^ ]* rw" "$host/proc/mounts"
+}
+
+# Succeeds if a rollback has begun to change the boot variables in the last few minutes. It reboots
+# the node itself, after its drain. If that does not happen in time, the watchdog takes over.
+is_rolling_back() {
+    [ -e "$credentials/rollback" ] && [ $((now - ${rollback_since:=$now})) -lt "$settle" ]
+}
+
+# Sets $verification to pending or done, from the Node in $answer. Once it is done it stays done,
+# because a later annotation belongs to the next upgrade.
+read_verification() {
+    [ "$verification" != 'done' ] || return 0
+    case $answer in
+    *'"operator.kairos.io/pending-verification":"'*) verification=pending ;;
+    *) verification='done' ;;
+    esac
+    # After a fallback, the operator reads this file to say what has gone wrong.
+    grep -qs "$verification" "$notes/verification" || echo "$verification" > "$notes/verification"
 }
 
 # Ends the watchdog for good.
 retire() {
     echo "$*"
     ! is_mine || rm -f "$config"
-    if [ "$boots" -ge 2 ] && [ "$(system_id active)" = "$new" ]; then
+    # A rollback sets the same boot variables as the second boot does, and they have to stay.
+    if [ "$boots" -ge 2 ] && [ "$(system_id active)" = "$new" ] && [ ! -e "$credentials/rollback" ]; then
         boot_previous_image ''
     fi
     sync
@@ -157,11 +178,12 @@ retire() {
 
 # Boots the previous image. There is only one attempt, whatever GRUB does.
 fall_back() {
-    if is_upgrading || ! boot_previous_image yes; then
+    # Reading the Node takes seconds, in which another upgrade may have started.
+    if ! is_needed || is_upgrading || is_rolling_back || ! boot_previous_image yes; then
         return
     fi
     rm -f "$config"
-    echo "this node has not joined its cluster with its new system, and boots the previous image again"
+    echo "this node $1 with its new system, and boots the previous image again"
     set --
     for unit in kubelet k3s k3s-agent rke2-server rke2-agent k0scontroller k0sworker; do
         set -- "$@" "_SYSTEMD_UNIT=$unit.service"
@@ -172,21 +194,23 @@ fall_back() {
     exit 0
 }
 
-# Falls back if it is late enough, and if the node has not joined for some minutes. Announces it.
+# Falls back at the uptime $2, or $settle seconds after the uptime $3 if that is later. Announces
+# the fallback on the console. $1 is the problem.
 expire() {
-    limit=$1 due=$(($2 + settle))
+    problem=$1 limit=$2 due=$(($3 + settle))
     [ "$due" -gt "$limit" ] || due=$limit
     if [ "$now" -ge "$due" ]; then
-        fall_back
+        fall_back "$problem"
     elif [ $((due - now)) -le $((2 * settle)) ] && [ $((now - announced)) -ge 60 ]; then
         announced=$now
-        echo "this node has not joined its cluster with its new system, and boots the previous image in" \
+        echo "this node $problem with its new system, and boots the previous image in" \
             "$(((due - now + 59) / 60)) min; to keep the new one, run: rm /oem/95_upgrade_watchdog.yaml"
     fi
 }
 
+# The node has $seconds from the boot to join, and then $verify_seconds to be verified.
 watch() {
-    seconds=$1 node=$2 kubeconfig=$3 role=$4 network=$5 new=$6 previous=$7 boots=0
+    seconds=$1 verify_seconds=$2 node=$3 kubeconfig=$4 role=$5 network=$6 new=$7 previous=$8 boots=0
     is_needed || retire "the node does not run the system of the upgrade"
     mkdir -p "$notes"
     grep -qs "$boot" "$notes/boots" || echo "$boot" >> "$notes/boots"
@@ -195,7 +219,7 @@ watch() {
     settle=$((seconds / 6))
     [ "$settle" -le 300 ] || settle=300
     read_uptime
-    last_joined=$now last_away=$now last_unknown=$now announced=0
+    last_joined=$now last_away=$now last_unknown=$now announced=0 verification=''
     while is_needed; do
         # If this boot ends too soon as well, the third one is that of the previous image. Kairos
         # removes the note when it has booted, so it may have to be written again.
@@ -212,16 +236,25 @@ watch() {
         case $is in
         joined)
             last_joined=$now last_unknown=$now
-            [ $((now - last_away)) -lt "$settle" ] || retire "the node has joined its cluster"
+            read_verification
+            if [ "$verification" = pending ]; then
+                # After an outage of the API server, the operator gets $settle seconds. That
+                # extension is limited, because a control plane may restart in a loop.
+                limit=$((${first_joined:=$now} + verify_seconds))
+                latest=$((limit + verify_seconds - settle))
+                expire "has not been verified" "$limit" $((last_away < latest ? last_away : latest))
+            elif [ $((now - last_away)) -ge "$settle" ]; then
+                retire "the node has joined its cluster, and is verified"
+            fi
             ;;
         absent)
             last_away=$now
-            expire "$seconds" "$last_unknown"
+            expire "has not joined its cluster" "$seconds" "$last_unknown"
             ;;
         unknown)
             last_away=$now last_unknown=$now
             # This may be an outage of the API server.
-            expire $((2 * seconds)) "$last_joined"
+            expire "has not joined its cluster" $((2 * seconds)) "$last_joined"
             ;;
         esac
         sleep 10

@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use api_types::agent::{Step, rollback_command};
+use api_types::agent::Step;
+use api_types::rollback::RollbackScope;
 
 use crate::test_node::{Outcome, TestNode, read};
 
@@ -79,13 +80,17 @@ fn roll_back(node: &TestNode) {
     for command in ["mount", "grub-editenv"] {
         node.executable(&format!("host/bin/{command}"), "#!/bin/sh\n");
     }
-    assert_eq!(node.run_agent(&rollback_command(Step::Apply)).status, 0);
+    assert_eq!(
+        node.run_agent(&RollbackScope::AnyImage.command(Step::Apply))
+            .status,
+        0
+    );
 }
 
 /// Boots the previous image, and returns the message of its verification.
 fn verify_rollback(node: &TestNode) -> Result<String, String> {
     node.boots("root=LABEL=COS_PASSIVE");
-    message(node.run_agent(&rollback_command(Step::Verify)))
+    message(node.run_agent(&RollbackScope::AnyImage.command(Step::Verify)))
 }
 
 fn seconds_waited(node: &TestNode) -> u32 {

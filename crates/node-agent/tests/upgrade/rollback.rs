@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use api_types::agent::rollback_command;
+use api_types::rollback::RollbackScope;
 
 use crate::test_node::{TestNode, read};
 
@@ -60,7 +60,7 @@ impl Node {
 
     /// Runs a step. Returns its message as an error if it fails.
     fn run(&self, step: &str) -> Result<String, String> {
-        let command = rollback_command(step.parse().unwrap());
+        let command = RollbackScope::AnyImage.command(step.parse().unwrap());
         let outcome = self.0.run_agent(&command);
         if outcome.status == 0 {
             Ok(outcome.termination)
@@ -126,10 +126,10 @@ fn completed_rollback_is_not_repeated() {
     node.write("proc/cmdline", PASSIVE);
     assert_eq!(node.run("preflight"), Ok(String::new()));
     assert_eq!(node.run("apply"), Ok(String::new()));
-    let rejection = node.run("preflight").unwrap_err();
+    let skip = node.run("preflight").unwrap();
     assert!(
-        rejection.contains("runs its previous image already"),
-        "{rejection}"
+        skip.starts_with("UpToDate; The node runs its previous image already"),
+        "{skip}"
     );
 }
 
@@ -197,4 +197,103 @@ pub(crate) fn failures() -> Vec<(&'static str, String)> {
             (situation, node.run(step).unwrap_err())
         })
         .collect()
+}
+
+/// The rollback of `rollbackOnFailure`, after real runs of the upgrade's command.
+mod automatic {
+    use super::*;
+
+    /// Returns a node that has booted the image of request 1. `variables` are those of the command.
+    fn upgraded(variables: &[&'static str]) -> Node {
+        let mut node = Node::upgraded();
+        node.0.variables = variables
+            .iter()
+            .map(|name| (*name, "yes".to_owned()))
+            .collect();
+        install(&node, &["request=1"]);
+        node
+    }
+
+    fn install(node: &Node, options: &[&str]) {
+        let outcome = node.0.run(&[&["run", "active"], options, &["--"]].concat());
+        assert_eq!(outcome.status, 0, "{outcome:?}");
+    }
+
+    fn run(node: &Node, step: &str) -> (i32, String) {
+        let scope = RollbackScope::InstalledFor("1".to_owned());
+        let outcome = node.0.run_agent(&scope.command(step.parse().unwrap()));
+        (outcome.status, outcome.termination)
+    }
+
+    fn assert_skipped(node: &Node, why: &str) {
+        let (status, message) = run(node, "preflight");
+        assert!(
+            status == 0 && message.starts_with("NotRolledBack; ") && message.contains(why),
+            "{status}: {message}"
+        );
+    }
+
+    #[test]
+    fn image_of_request_is_rolled_back() {
+        let node = upgraded(&[]);
+        assert_eq!(run(&node, "preflight"), (0, String::new()));
+        assert_eq!(run(&node, "apply"), (0, String::new()));
+        // The same holds after the watchdog's fallback.
+        node.write("proc/cmdline", PASSIVE);
+        assert!(run(&node, "preflight").1.starts_with("UpToDate; "));
+    }
+
+    // The second upgrade leaves no note if it is `kairos-agent upgrade` at the console.
+    #[test]
+    fn repaired_node_is_not_changed() {
+        for options in [&["request=2"][..], &[]] {
+            let node = upgraded(&[]);
+            install(&node, options);
+            assert_skipped(&node, "last upgrade was not this one");
+            let assessment = node.read(&format!("{STATE}/boot_assessment"));
+            assert_eq!(run(&node, "apply").0, 1);
+            assert_eq!(node.read(&format!("{STATE}/boot_assessment")), assessment);
+        }
+    }
+
+    #[test]
+    fn node_that_was_up_to_date_is_skipped() {
+        assert_skipped(&Node::upgraded(), "last upgrade was not this one");
+    }
+
+    #[test]
+    fn failed_previous_image_is_not_booted() {
+        let node = upgraded(&["NODE_RUNS_FAILED_SYSTEM"]);
+        assert_skipped(&node, "The previous image has failed on this node too.");
+    }
+
+    // The Node still has the mark of the failure, but the passive slot keeps the image before it.
+    #[test]
+    fn image_before_earlier_fallback_is_booted() {
+        let mut node = Node::upgraded();
+        node.write("proc/cmdline", PASSIVE);
+        node.0.variables = vec![("NODE_RUNS_FAILED_SYSTEM", "yes".to_owned())];
+        install(&node, &["request=1"]);
+        node.write("proc/cmdline", ACTIVE);
+        assert_eq!(run(&node, "preflight"), (0, String::new()));
+    }
+
+    #[test]
+    fn control_plane_keeps_new_kubernetes_minor() {
+        let node = upgraded(&[]);
+        node.write("var/lib/rancher/k3s/server/db/state.db", "");
+        assert_skipped(&node, "Kubernetes 1.35, which may not read");
+        assert_skipped(&node, "restore a snapshot");
+    }
+
+    #[test]
+    fn watchdog_is_told_before_write() {
+        let node = upgraded(&[]);
+        node.write("run/upgrade-watchdog/watchdog.sh", "");
+        node.0.executable(
+            "host/bin/grub-editenv",
+            "#!/bin/sh\n[ -e \"$HOST_DIR/run/upgrade-watchdog/rollback\" ]\n",
+        );
+        assert_eq!(run(&node, "apply"), (0, String::new()));
+    }
 }

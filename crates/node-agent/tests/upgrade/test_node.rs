@@ -101,6 +101,8 @@ fn command(arguments: &[&str]) -> Vec<String> {
             "by-digest" => options.unknown_digest = UnknownDigest::Upgrade,
             "new-since=100" => options.new_nodes_since = Some(100),
             "reverted" => options.is_reverted = true,
+            "request=1" => options.request_id = Some("1".to_owned()),
+            "request=2" => options.request_id = Some("2".to_owned()),
             "debug" => options.debug = true,
             "any-version" => options.skip = SkipPolicy::Never,
             "recheck" => options.skip = SkipPolicy::SameVersion,

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use api_types::agent::rollback_command;
+use api_types::rollback::RollbackScope;
 
 use crate::test_node::{Outcome, TestNode, exclusive, read};
 
@@ -135,7 +135,8 @@ impl Node {
     }
 
     fn roll_back(&self, step: &str) -> Outcome {
-        self.0.run_agent(&rollback_command(step.parse().unwrap()))
+        self.0
+            .run_agent(&RollbackScope::AnyImage.command(step.parse().unwrap()))
     }
 
     /// Runs the commands of the cloud config as a boot does, and returns the resulting digest.

@@ -34,7 +34,7 @@ fn upgrade_installs_watchdog_cloud_config() {
     let outcome = node.run(&upgrade);
     assert_eq!(
         (outcome.status, &*outcome.termination),
-        (0, "WatchdogArmed"),
+        (0, "WatchdogArmed 1800s"),
         "{}",
         outcome.output
     );
@@ -44,7 +44,7 @@ fn upgrade_installs_watchdog_cloud_config() {
     let step = &config["stages"]["initramfs"][0];
     let content = |file: usize| step["files"][file]["content"].as_str().unwrap();
     let command =
-        format!("ExecStart=/bin/sh /run/upgrade-watchdog/watchdog.sh watch 1800 {FACTS}\n");
+        format!("ExecStart=/bin/sh /run/upgrade-watchdog/watchdog.sh watch 1800 1800 {FACTS}\n");
     assert!(content(0).ends_with(&command), "{}", content(0));
     assert_eq!(content(1), node_agent::upgrade::watchdog::SCRIPT);
     let previous = node.path("host/usr/local/.kairos/upgrade-watchdog/previous-version");
@@ -53,6 +53,15 @@ fn upgrade_installs_watchdog_cloud_config() {
     let outcome = node.run(&["run", "active", "--"]);
     assert_eq!((outcome.status, &*outcome.termination), (0, ""));
     assert_eq!(read(&node.path("host").join(CONFIG)), "");
+}
+
+#[test]
+fn watchdog_outlasts_timeout_of_verification() {
+    let mut node = test_node(FACTS);
+    node.variables = vec![("VERIFY_TIMEOUT_SECONDS", "3600".to_owned())];
+    let outcome = node.run(&["run", "active", "fallback-after=1800", "--"]);
+    assert_eq!(outcome.termination, "WatchdogArmed 3720s");
+    assert!(read(&node.path("host").join(CONFIG)).contains(" watch 1800 3720 node-1 "));
 }
 
 /// The status recommends the previous image unless the report has this code.
@@ -98,7 +107,7 @@ fn blocker_prevents_arming_and_is_reported() {
         node.variables = vec![("NODE_ROLE", role.to_owned())];
         let outcome = node.run(&["run", "active", "fallback-after=1800", "--"]);
         assert_eq!(outcome.status, 0, "{}", outcome.output);
-        let report = outcome.termination.split(';').next();
+        let report = outcome.termination.split([';', ' ']).next();
         assert_eq!(report, Some(code), "{}", outcome.termination);
         // The query to the API server takes 20 seconds if there is no response.
         let can_fall_back = ["WatchdogArmed", "NodeUnreadable"].contains(&code);
@@ -159,6 +168,34 @@ fn verify_reports_fallback_and_journal() {
         (outcome.status, outcome.termination),
         (1, message.replace("cluster.", log))
     );
+}
+
+#[test]
+fn node_that_joined_is_not_said_otherwise() {
+    for (note, expected) in [
+        (
+            "pending\n",
+            "v2 joined the cluster, but was not verified in time.",
+        ),
+        ("done\n", "v2 joined the cluster, but did not stay Ready."),
+    ] {
+        let node = TestNode::new();
+        node.boots("root=LABEL=COS_PASSIVE cos-img/filename=/cOS/passive.img upgrade_failure");
+        node.write("host/usr/local/.kairos/upgrade-watchdog/boots", "boot\n");
+        node.write("host/usr/local/.kairos/upgrade-watchdog/verification", note);
+        let message = node.run(&["verify"]).termination;
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
+fn fallback_between_equal_versions_names_neither() {
+    let node = TestNode::new();
+    node.boots("root=LABEL=COS_PASSIVE cos-img/filename=/cOS/passive.img upgrade_failure");
+    node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
+    let message = node.run(&["verify"]).termination;
+    let expected = "The new image did not boot. The node is back on its previous image.";
+    assert!(message.contains(expected), "{message}");
 }
 
 /// The Node is Ready, because its kubelet talks to the API server on the same machine.

@@ -50,17 +50,22 @@ while read -r from state; do
     [ "$now" -lt "$from" ] || is=$state
 done < "$HOST_DIR/api"
 read -r boot < "$HOST_DIR/proc/sys/kernel/random/boot_id"
-ready=True
+ready=True annotations=
 case $is in
 silent) exit 28 ;;
 broken) echo '{"kind": "Status", "code": 500}' && exit ;;
 absent) boot=previous ready=Unknown ;;
 starting) ready=False ;;
+unverified) annotations='"operator.kairos.io/pending-verification": "{}"' ;;
 esac
 cat << NODE
 {
   "kind": "Node",
-  "metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}},
+  "metadata": {
+    "labels": {"node-role.kubernetes.io/control-plane": ""},
+    "annotations": {$annotations},
+    "managedFields": [{"fieldsV1": {"f:operator.kairos.io/pending-verification": {}}}]
+  },
   "status": {
     "conditions": [
       {"type": "MemoryPressure", "status": "False"},
@@ -190,7 +195,10 @@ impl Machine {
         self.write("api", "0 joined\n");
         let facts = self.run(&["check", "node-1"]);
         assert_eq!(facts.split(' ').count(), 6, "{facts}");
-        self.write(CONFIG, &format!("watchdog.sh watch {seconds} {facts}"));
+        self.write(
+            CONFIG,
+            &format!("watchdog.sh watch {seconds} {seconds} {facts}"),
+        );
     }
 
     /// Writes both images. Each letter stands for a file system.

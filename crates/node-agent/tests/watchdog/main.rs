@@ -1,5 +1,5 @@
 //! Tests the rollback watchdog that an upgrade installs on the node: it falls back to the previous
-//! image if the new one does not join its cluster, and does nothing else.
+//! image unless the new one joins its cluster and is verified, and does nothing else.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
@@ -25,7 +25,7 @@ fn leaves_alone(machine: &Machine, output: &str) {
     assert_eq!(machine.boot(), (System::New, String::new()), "{output}");
 }
 
-/// The watchdog does not depend on the operator, the NodeOpUpgrade or the registry.
+/// The watchdog depends on nothing but its Node.
 #[test]
 fn joined_node_keeps_new_system() {
     for api in [
@@ -254,4 +254,86 @@ fn reads_kubeconfigs_of_all_distributions() {
     // The trial run fails if it cannot see that a healthy node has joined.
     machine.write("api", "0 absent\n");
     assert_eq!(machine.run(&["check", "node-1"]), "");
+}
+
+/// In these tests, `unverified` is a Ready Node with the annotation `pending-verification`.
+mod verification {
+    use super::*;
+
+    const NOTE: &str = "usr/local/.kairos/upgrade-watchdog/verification";
+    /// The file with which a rollback announces itself.
+    const ROLLBACK: &str = "run/upgrade-watchdog/rollback";
+
+    #[test]
+    fn verified_node_keeps_new_system() {
+        for api in [
+            "0 unverified, 300 joined",
+            // An administrator removes the annotation at the last moment.
+            "0 unverified, 1800 joined",
+            // The node joins shortly before its timeout, and the verification takes 15 minutes.
+            "0 starting, 1700 unverified, 2600 joined",
+            // The API server is down beyond the timeout, and the operator needs a moment after it.
+            "0 unverified, 200 silent, 2400 unverified, 2600 joined",
+            // The next upgrade claims the node at once, and its drain is blocked.
+            "0 unverified, 100 joined, 200 unverified",
+        ] {
+            let machine = upgraded(api);
+            let (_, output) = machine.boot();
+            leaves_alone(&machine, &output);
+        }
+    }
+
+    #[test]
+    fn unverified_node_falls_back() {
+        for (shell, api, limit) in [
+            ("dash", "0 unverified", LIMIT),
+            ("bash", "0 starting, 600 unverified", 600 + LIMIT),
+        ] {
+            let machine = Machine::upgraded(shell, LIMIT, api);
+            let (_, output) = machine.boot();
+            let at = machine.rebooted_at().unwrap();
+            assert!((limit..=limit + STEP).contains(&at), "{api}: {at}");
+            assert!(output.contains("has not been verified"), "{output}");
+            assert!(!output.contains("has not joined"), "{output}");
+            assert_eq!(machine.read(NOTE), "pending\n");
+            assert_eq!(machine.boot().0, System::Previous);
+        }
+    }
+
+    // Each outage gives the operator more time, but not for ever.
+    #[test]
+    fn restart_loop_of_api_server_falls_back() {
+        let api: Vec<String> = (0..40)
+            .map(|round| format!("{} unverified, {} silent", round * 240, round * 240 + 120))
+            .collect();
+        let machine = upgraded(&api.join(", "));
+        machine.boot();
+        assert!(machine.rebooted_at().unwrap() <= 2 * LIMIT + 3 * STEP);
+    }
+
+    #[test]
+    fn rollback_is_not_reset_while_it_writes() {
+        let machine = upgraded("0 unverified");
+        machine.write(
+            "event",
+            &format!("[ $now -lt 1700 ] || : > $HOST_DIR/{ROLLBACK}\n"),
+        );
+        machine.boot();
+        // The rollback has not rebooted the node within five minutes.
+        assert!(machine.rebooted_at().unwrap() >= LIMIT + 300);
+        assert_eq!(machine.boot().0, System::Previous);
+    }
+
+    // In its second boot, the watchdog sets the same variables as a rollback, and resets them when
+    // it ends.
+    #[test]
+    fn retiring_watchdog_keeps_variables_of_rollback() {
+        let machine = upgraded("0 joined");
+        machine.write("event", "kill -9 0\n");
+        machine.boot();
+        machine.write("event", &format!(": > $HOST_DIR/{ROLLBACK}\n"));
+        machine.boot();
+        assert_eq!(machine.read(CONFIG), "");
+        assert_eq!(machine.boot().0, System::Previous);
+    }
 }

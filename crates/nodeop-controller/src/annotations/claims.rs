@@ -45,8 +45,8 @@
 use std::fmt;
 
 use api_types::names::{
-    ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, ANNOTATION_FAILED_SYSTEM, ANNOTATION_WORKLOADS,
-    LABEL_OPERATION,
+    ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, ANNOTATION_FAILED_SYSTEM,
+    ANNOTATION_PENDING_VERIFICATION, ANNOTATION_WORKLOADS, LABEL_OPERATION,
 };
 use api_types::nodeop::{CordonOwner, NodeStatus};
 use k8s_openapi::api::core::v1::Node;
@@ -58,6 +58,7 @@ use operator_runtime::report::Report;
 use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
+use crate::annotations::verification::PendingVerification;
 use crate::context::Context;
 use crate::objects::label_value;
 use crate::state::observed::{
@@ -179,6 +180,15 @@ pub(crate) enum Scheduling {
     Unchanged,
 }
 
+/// Whether a claim also announces a verification to the node's rollback watchdog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verification {
+    /// The operation is going to install an image.
+    Announce,
+    /// The annotation stays as it is.
+    Unchanged,
+}
+
 /// Which operation has cordoned a node.
 #[derive(Clone, Copy)]
 enum CordonHolder {
@@ -264,6 +274,9 @@ fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Rel
     if claim != Claim::Keep && is_own {
         patch["metadata"]["labels"] = json!({LABEL_OPERATION: null});
         patch["metadata"]["annotations"][ANNOTATION_CLAIMED_BY] = Value::Null;
+        if PendingVerification::from_node(node).is_some_and(|pending| pending.fallback.is_none()) {
+            patch["metadata"]["annotations"][ANNOTATION_PENDING_VERIFICATION] = Value::Null;
+        }
     }
     // An operation that has claimed the node relies on its cordon, no matter who set it.
     let is_claimed_by_other = claimant.is_some_and(|claimant| claimant != *owner);
@@ -349,10 +362,21 @@ pub(crate) async fn claim(
     owner: &Owner,
     scheduling: Scheduling,
     record: RecordChange,
+    verification: Verification,
 ) -> Result<bool> {
     require_readable(node)?;
     let mut patch = claim_patch(node, owner, scheduling);
     record.add_to(&mut patch, node);
+    // The fallback from an earlier image stays in force until this operation has replaced that
+    // image.
+    if verification == Verification::Announce && PendingVerification::from_node(node).is_none() {
+        let pending = PendingVerification {
+            operation: owner.to_string(),
+            fallback: None,
+        };
+        patch["metadata"]["annotations"][ANNOTATION_PENDING_VERIFICATION] =
+            json!(pending.to_annotation());
+    }
     let mut is_written = unless_changed(write(context, node, owner, &patch).await)?.is_some();
     // A kubelet may update its Node every few seconds. If the checks before a claim take longer
     // than that, repeating them would end in a conflict every time. So retry only the patch, unless

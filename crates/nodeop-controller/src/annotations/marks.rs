@@ -8,18 +8,23 @@
 //!   mark after that reboot.
 //! - `failed-system`: the node has booted the image, and has failed with it. `repair` reads the
 //!   mark, and the success of any operation that reboots removes it.
+//!
+//! This module also writes `pending-verification` where no claim does. `verification` explains that
+//! annotation.
 
 use std::collections::BTreeMap;
 
-use api_types::agent::{UpgradeCode, code_of};
 use api_types::conditions::Reason;
 use api_types::names::{
-    ANNOTATION_FAILED_SYSTEM, ANNOTATION_NEXT_BOOT, ANNOTATION_UNVERIFIED, ANNOTATION_WORKLOADS,
+    ANNOTATION_FAILED_SYSTEM, ANNOTATION_NEXT_BOOT, ANNOTATION_PENDING_VERIFICATION,
+    ANNOTATION_UNVERIFIED, ANNOTATION_WORKLOADS,
 };
 use api_types::next_boot::{Installation, NextBoot};
-use api_types::nodeop::{NodeOp, NodeReason, NodeStatus, NodeStep, Recheck};
-use api_types::nodeopupgrade::upgrade_name;
+use api_types::nodeop::{NodeOp, NodeReason, NodeState, NodeStatus, NodeStep, Recheck};
+use api_types::nodeopupgrade::{installs_image, upgrade_name};
+use api_types::rollback::is_rollback;
 use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::jiff::Timestamp;
 use kube::{Resource as _, ResourceExt as _};
 use operator_runtime::api::{Result, unless_changed};
 use operator_runtime::report::Report;
@@ -27,15 +32,16 @@ use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
 use crate::annotations::claims::{self, Owner, claimed_by};
-use crate::annotations::repair;
+use crate::annotations::verification::{self, Fallback, PendingVerification, Review};
 use crate::context::Context;
 use crate::objects::image_name;
-use crate::state::observed::{annotation, boot_id};
+use crate::state::observed::{annotation, boot_id, is_cordoned};
+use crate::state::system::failed_system;
 
 /// Returns the upgrade that this NodeOp belongs to, as `namespace/name`. Returns `None` for the
-/// NodeOp of the recovery system, which does not reboot and leaves no marks.
+/// NodeOps of the recovery system and of a rollback, which leave no marks.
 fn upgrade(node_op: &NodeOp) -> Option<String> {
-    if !node_op.spec.reboot_on_success {
+    if !installs_image(node_op) {
         return None;
     }
     let name = upgrade_name(node_op)?;
@@ -76,7 +82,7 @@ pub(crate) async fn set(
         ),
     ]);
     if has_failed_with_image(entry) {
-        annotations.insert(ANNOTATION_FAILED_SYSTEM, Some(repair::failed_system(&node)));
+        annotations.insert(ANNOTATION_FAILED_SYSTEM, Some(failed_system(&node)));
     }
     if annotations
         .iter()
@@ -86,18 +92,176 @@ pub(crate) async fn set(
     }
     annotate(context, &node, &json!(annotations)).await?;
     if let Some(next_boot) = next_boot {
-        let report = Report::<()> {
-            key: node_op.uid().unwrap_or_default(),
-            ..Report::warning(Reason::NextBoot.as_str(), format!("The node {next_boot}."))
-        };
-        let regarding = node.object_ref(&());
-        context.requests.publish(regarding, "Operate", report).await;
+        announce(
+            context,
+            &node,
+            &next_boot,
+            node_op.uid().unwrap_or_default(),
+        )
+        .await;
     }
     Ok(())
 }
 
-fn has_fallen_back(entry: &NodeStatus) -> bool {
-    entry.report.as_deref().and_then(code_of) == Some(UpgradeCode::FellBack)
+/// Whether a failed node is given Pods that could run elsewhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Service {
+    /// The node is uncordoned although other nodes could take its Pods.
+    Resumed,
+    /// The node stays cordoned, or is uncordoned because its Pods have no other node.
+    Limited,
+}
+
+/// Decides whether a node on which an upgrade has failed falls back, and records that on the Node.
+/// Call this before the release, which removes an annotation that has no fallback.
+pub(crate) async fn set_fallback(
+    context: &Context,
+    node_op: &NodeOp,
+    name: &str,
+    entry: &NodeStatus,
+    service: Service,
+) -> Result<Option<Fallback>> {
+    if !installs_image(node_op) || !entry.state.is_some_and(NodeState::is_changed) {
+        return Ok(None);
+    }
+    let node = claims::read_node(context, name).await?;
+    let Some(node) = node.filter(|node| claims::is_same_node(node, entry)) else {
+        return Ok(None);
+    };
+    // Without the annotation, the node has been verified, or an administrator keeps the image.
+    let Some(before) = PendingVerification::from_node(&node) else {
+        return Ok(None);
+    };
+    let has_tried_image = matches!(entry.state, Some(NodeState::Down | NodeState::Unverified));
+    let fallback = if service == Service::Resumed || !has_tried_image || entry.has_fallen_back() {
+        None
+    } else if before.fallback.is_some() {
+        // The node was only verified again, or this is the second attempt to record the failure.
+        return Ok(before.fallback);
+    } else {
+        let ready_since = match entry.state {
+            Some(NodeState::Down) => None,
+            _ => entry.since.as_ref().map(|since| since.0),
+        };
+        entry.watchdog_seconds.map(|seconds| {
+            let fallback = Fallback {
+                image: image_name(node_op, &context.settings).to_owned(),
+                seconds,
+                boot_id: String::new(),
+                versions: String::new(),
+                time: None,
+                has_foreign_cordon: is_cordoned(&node) && claims::cordoned_by(&node).is_none(),
+            };
+            fallback.in_current_boot(&node, ready_since)
+        })
+    };
+    let after = fallback.clone().map(|fallback| PendingVerification {
+        operation: Owner::from_node_op(node_op).to_string(),
+        fallback: Some(fallback),
+    });
+    // An administrator may remove the annotation at this moment, and it must not come back.
+    let annotations = json!({
+        ANNOTATION_PENDING_VERIFICATION: after.as_ref().map(PendingVerification::to_annotation),
+    });
+    patch(
+        context,
+        &node.name_any(),
+        &if_unchanged(&node, &annotations),
+    )
+    .await?;
+    Ok(fallback)
+}
+
+/// Forgets the fallback from an earlier image, which the upgrade's command has just replaced
+/// together with its watchdog. The new image is not verified either, so the annotation stays.
+pub(crate) async fn forget_fallback(
+    context: &Context,
+    node_op: &NodeOp,
+    node: &Node,
+) -> Result<()> {
+    if !installs_image(node_op) || verification::fallback(node).is_none() {
+        return Ok(());
+    }
+    let pending = PendingVerification {
+        operation: Owner::from_node_op(node_op).to_string(),
+        fallback: None,
+    };
+    let annotations = json!({ANNOTATION_PENDING_VERIFICATION: pending.to_annotation()});
+    annotate(context, node, &annotations).await
+}
+
+/// Lets the watchdog keep the image that the node runs.
+pub(crate) async fn keep_image(context: &Context, node: &Node) -> Result<()> {
+    if PendingVerification::from_node(node).is_none() {
+        return Ok(());
+    }
+    annotate(
+        context,
+        node,
+        &json!({ANNOTATION_PENDING_VERIFICATION: null}),
+    )
+    .await
+}
+
+/// Brings the annotation `pending-verification` up to date, unless the Node has changed since it
+/// was cached.
+pub(crate) async fn review_fallback(context: &Context, node: &Node, now: Timestamp) -> Result<()> {
+    let Some(pending) = PendingVerification::from_node(node) else {
+        return Ok(());
+    };
+    let is_claimed = claimed_by(node).is_some();
+    let review = match &pending.fallback {
+        Some(fallback) => verification::review(node, fallback, now),
+        None if is_claimed => Review::Unchanged,
+        None => Review::Cancelled,
+    };
+    let mut annotations = json!({ANNOTATION_PENDING_VERIFICATION: null});
+    let mut next_boot = None;
+    match review {
+        Review::Unchanged => return Ok(()),
+        // The operation with the claim may have caused the reboot, and verifies the node after it.
+        Review::Restarted(_) | Review::FellBack if is_claimed => return Ok(()),
+        Review::Cancelled => {}
+        Review::Restarted(fallback) => {
+            let restarted = PendingVerification {
+                fallback: Some(fallback),
+                ..pending.clone()
+            };
+            annotations[ANNOTATION_PENDING_VERIFICATION] = json!(restarted.to_annotation());
+        }
+        Review::FellBack => {
+            let upgrade = Owner::parse(&pending.operation).map(|owner| owner.display());
+            let mark = NextBoot {
+                image: pending
+                    .fallback
+                    .map(|fallback| fallback.image)
+                    .unwrap_or_default(),
+                boot_id: boot_id(node).unwrap_or_default().to_owned(),
+                upgrade: upgrade.unwrap_or_default(),
+                installation: Installation::FellBack,
+            };
+            annotations[ANNOTATION_NEXT_BOOT] = json!(mark.to_annotation());
+            annotations[ANNOTATION_FAILED_SYSTEM] = Value::Null;
+            next_boot = Some(mark);
+        }
+    }
+    let patched = patch(context, &node.name_any(), &if_unchanged(node, &annotations)).await;
+    if unless_changed(patched)?.is_some()
+        && let Some(next_boot) = next_boot
+    {
+        announce(context, node, &next_boot, pending.operation).await;
+    }
+    Ok(())
+}
+
+/// Publishes the mark as an Event on the Node. Events with different keys are not merged.
+async fn announce(context: &Context, node: &Node, next_boot: &NextBoot, key: String) {
+    let report = Report::<()> {
+        key,
+        ..Report::warning(Reason::NextBoot.as_str(), format!("The node {next_boot}."))
+    };
+    let regarding = node.object_ref(&());
+    context.requests.publish(regarding, "Operate", report).await;
 }
 
 /// Returns `true` if the node has booted the image and failed with it. Waiting for workloads counts
@@ -105,13 +269,13 @@ fn has_fallen_back(entry: &NodeStatus) -> bool {
 /// before the timeout.
 fn has_failed_with_image(entry: &NodeStatus) -> bool {
     let has_failed = entry.state.is_some() || entry.reason == Some(NodeReason::WorkloadsNotReady);
-    has_failed && entry.step.is_some_and(NodeStep::has_finished_reboot) && !has_fallen_back(entry)
+    has_failed && entry.step.is_some_and(NodeStep::has_finished_reboot) && !entry.has_fallen_back()
 }
 
 /// Returns why the next reboot may start the image. Returns `None` if the node has rebooted into it
 /// already.
 fn installation(node: &Node, entry: &NodeStatus) -> Option<Installation> {
-    if has_fallen_back(entry) {
+    if entry.has_fallen_back() {
         return Some(Installation::FellBack);
     }
     if !entry.step.is_some_and(NodeStep::has_finished_command) {
@@ -136,7 +300,7 @@ pub(crate) async fn set_after_success(
     let Some(upgrade) = upgrade(node_op) else {
         return Ok(());
     };
-    let system = repair::failed_system(node);
+    let system = failed_system(node);
     let annotations = json!({ANNOTATION_UNVERIFIED: upgrade, ANNOTATION_FAILED_SYSTEM: system});
     annotate(context, node, &annotations).await
 }
@@ -160,6 +324,10 @@ pub(crate) async fn needs_verification(
     if !node_op.spec.disrupts() {
         return Ok(false);
     }
+    // An automatic rollback selects only nodes that have failed.
+    if is_rollback(&node_op.spec) && upgrade_name(node_op).is_some() {
+        return Ok(true);
+    }
     let node = claims::read_node(context, name).await?;
     // Other operations ignore the mark, because only an upgrade removes it.
     Ok(node.is_some_and(|node| {
@@ -179,6 +347,9 @@ pub(crate) async fn clear(
     let annotations = if is_marked && upgrade(node_op).is_some() {
         json!({ANNOTATION_UNVERIFIED: null, ANNOTATION_NEXT_BOOT: null,
             ANNOTATION_FAILED_SYSTEM: null})
+    } else if is_rollback(&node_op.spec) {
+        // A node whose fallback was permanent already has not rebooted, so its mark still applies.
+        json!({ANNOTATION_NEXT_BOOT: null, ANNOTATION_FAILED_SYSTEM: null})
     } else if node_op.spec.reboot_on_success && annotation(node, ANNOTATION_FAILED_SYSTEM).is_some()
     {
         json!({ANNOTATION_FAILED_SYSTEM: null})
@@ -197,23 +368,28 @@ pub(crate) fn is_outdated(node: &Node) -> bool {
 
 /// Removes an outdated mark, unless the Node has changed since it was cached.
 pub(crate) async fn remove_outdated(context: &Context, node: &Node) -> Result<()> {
-    let metadata = json!({
+    let metadata = if_unchanged(node, &json!({ANNOTATION_NEXT_BOOT: null}));
+    unless_changed(patch(context, &node.name_any(), &metadata).await).map(drop)
+}
+
+/// Returns the metadata of a patch that the API server rejects if the Node has changed.
+fn if_unchanged(node: &Node, annotations: &Value) -> Value {
+    json!({
         "uid": node.uid(),
         "resourceVersion": node.resource_version(),
-        "annotations": {ANNOTATION_NEXT_BOOT: null},
-    });
-    write(context, &node.name_any(), &metadata).await
+        "annotations": annotations,
+    })
 }
 
 async fn annotate(context: &Context, node: &Node, annotations: &Value) -> Result<()> {
     let metadata = json!({"uid": node.uid(), "annotations": annotations});
-    write(context, &node.name_any(), &metadata).await
+    unless_changed(patch(context, &node.name_any(), &metadata).await).map(drop)
 }
 
-async fn write(context: &Context, node: &str, metadata: &Value) -> Result<()> {
+async fn patch(context: &Context, node: &str, metadata: &Value) -> Result<()> {
     let action = format!("update what an upgrade has left on node {node}");
     let patch = json!({"metadata": metadata});
     let requests = &context.requests;
     let request = requests.merge_patch::<Node>(None, node, &action, &patch);
-    unless_changed(request.await).map(drop)
+    request.await
 }

@@ -27,14 +27,13 @@
 //! succeeds on the node, when an administrator removes the cordon of the failure, or when an
 //! uncordoned node boots another system.
 
-use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_FAILED_SYSTEM, LABEL_BOOT_STATE};
+use api_types::names::ANNOTATION_CORDONED_BY;
 use api_types::nodeop::NodeOpSpec;
 use k8s_openapi::api::core::v1::Node;
-use kube::ResourceExt as _;
-use operator_runtime::names::short_hash;
 
 use crate::annotations::claims::{claimed_by, cordoned_by};
-use crate::state::observed::{annotation, boot_id, is_cordoned};
+use crate::state::observed::{annotation, is_cordoned};
+use crate::state::system::runs_failed_system;
 
 /// Returns `true` if the node needs a repair that an operation with this spec could be. Any
 /// disruptive operation can remove a cordon, but only a reboot can replace the system.
@@ -56,52 +55,15 @@ fn was_uncordoned_by_hand(node: &Node) -> bool {
     annotation(node, ANNOTATION_CORDONED_BY).is_some() && !is_cordoned(node)
 }
 
-/// Returns the value of the annotation `failed-system` for what the node runs now.
-pub(crate) fn failed_system(node: &Node) -> String {
-    format!("{}/{}", boot_hash(node), versions_hash(node))
-}
-
-fn runs_failed_system(node: &Node) -> bool {
-    let Some((boot, versions)) =
-        annotation(node, ANNOTATION_FAILED_SYSTEM).and_then(|value| value.split_once('/'))
-    else {
-        return false;
-    };
-    // In the boot that has failed, the node runs the failed system. In a later boot it does so if
-    // it reports the same versions, unless it has booted its passive or recovery image: two images
-    // may report the same versions. The label is ignored in the failed boot, because it may still
-    // describe the boot before.
-    let runs_other_image = node
-        .labels()
-        .get(LABEL_BOOT_STATE)
-        .is_some_and(|state| state == "passive" || state == "recovery");
-    boot == boot_hash(node) || (versions == versions_hash(node) && !runs_other_image)
-}
-
-fn boot_hash(node: &Node) -> String {
-    short_hash(&[boot_id(node).unwrap_or_default()])
-}
-
-fn versions_hash(node: &Node) -> String {
-    let info = node
-        .status
-        .as_ref()
-        .and_then(|status| status.node_info.clone())
-        .unwrap_or_default();
-    short_hash(&[
-        &info.os_image,
-        &info.kernel_version,
-        &info.kubelet_version,
-        &info.container_runtime_version,
-    ])
-}
-
 #[cfg(test)]
 mod tests {
     use api_types::names::ANNOTATION_CLAIMED_BY;
     use serde_json::{Value, json};
 
+    use api_types::names::{ANNOTATION_FAILED_SYSTEM, LABEL_BOOT_STATE};
+
     use super::*;
+    use crate::state::system::failed_system;
     use crate::testing::{as_read, node, node_op};
 
     #[test]

@@ -18,6 +18,7 @@ use operator_runtime::{stored, untrusted};
 use serde_json::json;
 
 use crate::annotations::claims::{self, Owner, claimed_by};
+use crate::annotations::verification;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{is_in_progress, role};
@@ -131,6 +132,14 @@ pub(crate) async fn blocker(
             let message = format!(
                 "Waiting for NodeOp {}, which disrupts control-plane node {other}.",
                 claimant.display()
+            );
+            return Ok(Some((WaitReason::ControlPlaneBusy, message)));
+        }
+        // The watchdog heeds no other node, so it may reboot this one at any moment.
+        if verification::fallback(&node).is_some() {
+            let message = format!(
+                "Waiting for control-plane node {other}, which has failed in an upgrade and is \
+                 going to fall back to its previous image."
             );
             return Ok(Some((WaitReason::ControlPlaneBusy, message)));
         }

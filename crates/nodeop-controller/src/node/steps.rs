@@ -6,6 +6,7 @@
 
 mod command;
 mod disruption;
+mod fallback;
 mod finish;
 mod pods;
 mod preflight;
@@ -131,8 +132,13 @@ async fn run_step(
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
+    if let Some(skipped) = fallback::skip_if_uncordoned(pass, node, entry).await? {
+        return Ok(skipped);
+    }
     let outcome = match entry.step {
-        None | Some(NodeStep::Preflight) => preflight::preflight(pass, node, entry).await,
+        None | Some(NodeStep::Preflight) => preflight::preflight(pass, node, entry)
+            .await
+            .map(|outcome| fallback::await_fallback(node, outcome)),
         Some(NodeStep::Waiting) => Ok(preflight::waiting(pass, node, entry)),
         Some(NodeStep::Draining) => disruption::draining(pass, node, entry).await,
         Some(NodeStep::Starting) => command::starting(pass, node, entry).await,

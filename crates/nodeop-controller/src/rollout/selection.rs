@@ -18,6 +18,7 @@ use kube::core::{Selector, SelectorExt as _};
 
 use crate::annotations::claims::{Owner, claimed_by, cordoned_by};
 use crate::annotations::repair::{has_cordon_of_failure, needs_repair};
+use crate::annotations::verification;
 use crate::node::control_plane::is_serialized;
 use crate::node::recheck;
 use crate::objects::role_of;
@@ -556,13 +557,14 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
         ..Selection::default()
     };
     // While a repair drains, only other repairs start. Another drain could take the capacity or the
-    // PDB that the repair needs, and then wait for that repair.
+    // PDB that the repair needs, and then wait for that repair. The same holds while a repair awaits
+    // its fallback, because a retry would otherwise take the image that has failed to the next node.
     let mut is_repair_draining = selected.iter().any(|(name, node)| {
         needs_repair(spec, node)
-            && view
-                .entries
-                .get(*name)
-                .is_some_and(|entry| entry.step == Some(NodeStep::Draining))
+            && view.entries.get(*name).is_some_and(|entry| {
+                entry.step == Some(NodeStep::Draining)
+                    || !is_finished(entry) && verification::fallback(node).is_some()
+            })
     });
     for (name, node) in selected.iter().copied() {
         let entry = view.entries.get(name);

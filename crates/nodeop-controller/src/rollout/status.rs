@@ -12,6 +12,7 @@ use api_types::nodeop::{
     Phase, held_up_nodes, main_failure,
 };
 use api_types::nodeopupgrade::upgrade_name;
+use api_types::rollback::is_rollback;
 use api_types::rollout::RolloutStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -247,6 +248,17 @@ pub(crate) fn block(
     set_conditions(status, &summary, now);
 }
 
+/// Replaces the message of a node where the message of a finished operation quotes it.
+pub(crate) fn replace_in_message(status: &mut NodeOpStatus, outdated: &str, current: &str) {
+    let Some(message) = &mut status.message else {
+        return;
+    };
+    *message = message.replace(outdated, current);
+    for condition in &mut status.conditions {
+        condition.message = one_line(message, MAX_CONDITION_BYTES);
+    }
+}
+
 fn set_conditions(status: &mut NodeOpStatus, summary: &Summary, now: Timestamp) {
     let known = &mut status.conditions;
     let generation = status.observed_generation;
@@ -323,7 +335,13 @@ fn summary(
     counts: &NodeCounts,
 ) -> Summary {
     let is_idle = entries.values().all(|entry| entry.phase.is_terminal());
-    let none_is_left = selection.pending.is_empty() || selection.stop.is_some();
+    // Other operations finish without their protected nodes. A node gets only one automatic
+    // rollback, so that one waits.
+    let awaits_protected = !selection.protected.is_empty()
+        && is_rollback(&node_op.spec)
+        && upgrade_name(node_op).is_some();
+    let none_is_left =
+        (selection.pending.is_empty() && !awaits_protected) || selection.stop.is_some();
     // If the selector matches no node, or all nodes are protected, the operation waits. But if it
     // has started or lists nodes by name, it finishes when no node is left.
     let spec = &node_op.spec;
@@ -357,9 +375,14 @@ fn summary(
         let message = format!("{message}{}", not_examined(selection));
         return waiting(Reason::NoMatchingNodes, message);
     }
-    if entries.is_empty() && selection.pending.is_empty() {
+    if is_idle && selection.pending.is_empty() {
+        let which = if entries.is_empty() {
+            "selected"
+        } else {
+            "remaining"
+        };
         let message = format!(
-            "Every selected node has the annotation {ANNOTATION_DO_NOT_DISRUPT}: {}. Remove it \
+            "Every {which} node has the annotation {ANNOTATION_DO_NOT_DISRUPT}: {}. Remove it \
              to include a node.",
             first_few(&selection.protected, ", ", String::clone)
         );
@@ -699,6 +722,7 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
                 reboot_status: entry.reboot_status,
                 state: entry.state,
                 cordon: entry.cordon,
+                fallback: entry.fallback.take(),
                 role: entry.role.filter(|role| *role == NodeRole::ControlPlane),
                 node_uid: entry.node_uid.take(),
                 report: entry.report.take(),

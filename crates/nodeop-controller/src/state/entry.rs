@@ -1,6 +1,6 @@
 //! The entry of one node in `status.nodeStatuses`, and the outcomes that change it. Pure functions.
 
-use api_types::agent::NodeRole;
+use api_types::agent::{NodeRole, StepResult};
 use api_types::nodeop::{
     NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, NodeWarning,
 };
@@ -166,6 +166,16 @@ pub(crate) fn cause_of_wait(entry: &NodeStatus) -> String {
         .to_owned()
 }
 
+/// Returns `NodeStatus::failure` for the cause of a failure: the cause without its next step, and
+/// short enough to leave room in a message for what becomes of the node.
+pub(crate) fn failure(cause: &str) -> String {
+    let result = StepResult {
+        next_step: None,
+        ..cause.into()
+    };
+    one_line(&result.to_string(), MAX_MESSAGE_BYTES * 2 / 3)
+}
+
 /// Gives the entry its final phase, and drops what only an unfinished node needs.
 fn finish(entry: &mut NodeStatus, phase: NodePhase) {
     *entry = NodeStatus {
@@ -181,6 +191,7 @@ fn finish(entry: &mut NodeStatus, phase: NodePhase) {
         reboot_not_after: None,
         workloads: None,
         soak: None,
+        watchdog_seconds: None,
         ..std::mem::take(entry)
     };
 }

@@ -35,6 +35,7 @@ pub(crate) enum WaitReason {
     ControlPlaneBusy,
     Protected,
     VolumesAttached,
+    FallbackPending,
     RebootRequestFailed,
 }
 
@@ -70,6 +71,7 @@ impl WaitReason {
             | Self::ControlPlaneBusy
             | Self::Protected
             | Self::VolumesAttached
+            | Self::FallbackPending
             | Self::RebootRequestFailed => return None,
         })
     }
@@ -105,6 +107,7 @@ impl From<WaitReason> for NodeReason {
             WaitReason::ControlPlaneBusy => Self::ControlPlaneBusy,
             WaitReason::Protected => Self::Protected,
             WaitReason::VolumesAttached => Self::VolumesAttached,
+            WaitReason::FallbackPending => Self::FallbackPending,
             WaitReason::RebootRequestFailed => Self::RebootRequestFailed,
         }
     }

@@ -195,7 +195,9 @@ impl Timeouts<'_> {
             Reason::NodeClaimed
             | Reason::ControlPlaneBusy
             | Reason::EarlierNodeDown
-            | Reason::BudgetBusy => Timeout::Queued,
+            | Reason::BudgetBusy
+            // The node falls back, or the sweep gives up on that; see `verification::review`.
+            | Reason::FallbackPending => Timeout::Queued,
             Reason::NodeNotReady => match step {
                 Step::Preflight
                 | Step::Waiting

@@ -1,5 +1,5 @@
 //! Removes the claims and cordons of operations that are gone or have finished, and the marks about
-//! a next boot that has taken place.
+//! a next boot that has taken place. Follows the failed nodes that are going to fall back.
 //!
 //! Claims and cordons remain after the deletion of an operation with failed nodes, after a forced
 //! deletion, and after a late write by a previous leader.
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::annotations::claims::{self, Cordon, Owner, claimed_by, cordoned_by};
 use crate::annotations::marks;
+use crate::annotations::verification::PendingVerification;
 use crate::cleanup::has_finalizer;
 use crate::context::Context;
 use crate::state::entry::is_in_progress;
@@ -45,6 +46,7 @@ pub(crate) async fn sweep_forever(context: Weak<Context>) {
         context.pacing.retain(&existing);
         context.metrics.operations.retain(&existing);
         remove_outdated_marks(&context).await;
+        review_fallbacks(&context).await;
         let found = leftovers(&context);
         found_since.retain(|known, _| found.contains(known));
         for (node, owner) in found {
@@ -73,8 +75,22 @@ async fn remove_outdated_marks(context: &Context) {
     }
 }
 
-/// Returns the nodes with a claim or cordon that no operation seems to need, each with the NodeOp
-/// that it names.
+/// Reviews each pending verification. Unlike other leftovers, it does not wait for [`MIN_AGE`]: the
+/// watchdog could meanwhile reboot a node that an administrator has uncordoned.
+async fn review_fallbacks(context: &Context) {
+    let now = context.requests.now();
+    for node in context.caches.nodes.state() {
+        if untrusted::unreadable_reason(&*node).is_none()
+            && let Err(error) = marks::review_fallback(context, &node, now).await
+        {
+            let node = node.name_any();
+            tracing::warn!(node, %error, "failed to update the fallback of a node; retrying");
+        }
+    }
+}
+
+/// Returns the nodes with a claim, a cordon or a pending verification that no operation seems to
+/// need, each with the NodeOp that it names.
 fn leftovers(context: &Context) -> BTreeSet<(String, Owner)> {
     let node_ops = context.caches.node_ops.state();
     let is_active = |owner: &Owner| {
@@ -98,7 +114,11 @@ fn leftovers(context: &Context) -> BTreeSet<(String, Owner)> {
             (None, Some(owner)) => Some(owner).filter(|owner| !exists_by_name(owner)),
             (None, None) => annotation(&*node, ANNOTATION_CORDONED_BY).and_then(Owner::parse),
         };
-        found.extend(leftover.map(|owner| (node.name_any(), owner)));
+        let unverified = PendingVerification::from_node(&node)
+            .and_then(|pending| Owner::parse(&pending.operation))
+            .filter(|owner| claimed_by(&node).is_none() && !exists_by_name(owner));
+        let owners = leftover.into_iter().chain(unverified);
+        found.extend(owners.map(|owner| (node.name_any(), owner)));
     }
     found
 }
@@ -108,7 +128,10 @@ async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
     let found = stored::read::<NodeOp>(&context.requests, &owner.namespace, &owner.name).await?;
     let cordon = match found {
         None if awaits_successor(context, owner).await? => Cordon::Keep,
-        None => Cordon::RemoveOwn,
+        None => {
+            cancel_fallback(context, node, owner).await?;
+            Cordon::RemoveOwn
+        }
         Some(Stored::Readable(node_op)) if Owner::from_node_op(&node_op) == *owner => {
             let entries = node_op.status.as_ref().map(|status| &status.node_statuses);
             let entry = entries.and_then(|entries| entries.get(node));
@@ -129,6 +152,20 @@ async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
     claim::release(context, node, owner, cordon, Ending::Other).await?;
     let nodeop = owner.display();
     tracing::debug!(node, nodeop, ?cordon, "swept a node");
+    Ok(())
+}
+
+/// Cancels the fallback of a node whose upgrade is gone. The node loses its cordon then too.
+async fn cancel_fallback(context: &Context, name: &str, owner: &Owner) -> Result<()> {
+    let Some(node) = claims::read_node(context, name).await? else {
+        return Ok(());
+    };
+    let is_of_owner = PendingVerification::from_node(&node)
+        .and_then(|pending| Owner::parse(&pending.operation))
+        .is_some_and(|operation| operation == *owner);
+    if claimed_by(&node).is_none() && is_of_owner {
+        marks::keep_image(context, &node).await?;
+    }
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api_types::agent::StepResult;
 use api_types::nodeop::{NodeOp, NodeState, NodeStatus, RebootStatus};
-use api_types::nodeopupgrade::upgrade_name;
+use api_types::nodeopupgrade::installs_image;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -78,6 +78,9 @@ pub(super) async fn fail_upgraded_nodes(
         };
         let next_step = next_step(pass.node_op, name, &entry, &evidence);
         let message = sentences([&cause(pass.node_op, &evidence), state, &next_step]);
+        if installs_image(pass.node_op) {
+            entry.failure = Some(entry::failure(&cause(pass.node_op, &evidence)));
+        }
         entry.state = Some(NodeState::Unverified);
         entry.watched_until = None;
         entry.node_uid = node.uid();
@@ -145,12 +148,14 @@ fn next_step(
     // Suggest a rollback only if this operation has rebooted the node. On a node that already had
     // the image, a rollback would boot a passive image of unknown age.
     let has_written = entry.reboot_status == Some(RebootStatus::Completed);
-    match upgrade_name(node_op) {
-        Some(_) if has_written => format!(
+    if !installs_image(node_op) {
+        about_pod
+    } else if has_written {
+        format!(
             "{about_pod} If the OS is the cause, fix spec.image or run `kubectl kairos rollback \
              {name}`."
-        ),
-        Some(_) => format!("{about_pod} If the OS is the cause, fix spec.image."),
-        None => about_pod,
+        )
+    } else {
+        format!("{about_pod} If the OS is the cause, fix spec.image.")
     }
 }

@@ -8,9 +8,8 @@ use api_types::nodeop::{
     Advanced, DrainOptions, NodeOp, NodeOpSpec, NodePhase, PreflightCommand, VerifyCommand,
     digest_in, no_node,
 };
-use api_types::nodeopupgrade::{
-    AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeSpec, UpgradeDrainOptions,
-};
+use api_types::nodeopupgrade::{AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeSpec};
+use api_types::rollback::{self, RollbackScope};
 use api_types::rollout::Rollout;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::{Resource as _, ResourceExt as _};
@@ -50,7 +49,7 @@ pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
     }
     let accepted = status.accepted.unwrap_or_default();
     let stage = upgrade.spec.first_stage();
-    let spec = spec(&upgrade.spec, stage, &accepted, settings);
+    let spec = spec(upgrade, stage, &accepted, settings);
     NodeOp {
         metadata: metadata(upgrade, upgrade.name_any()),
         spec: NodeOpSpec {
@@ -67,9 +66,68 @@ pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
 /// Returns the name of the NodeOp that writes the recovery system after the active system. The hash
 /// prevents a conflict with the NodeOp of an upgrade whose own name ends in `-recovery`.
 pub fn recovery_name(upgrade: &NodeOpUpgrade) -> String {
+    derived_name(upgrade, "recovery")
+}
+
+/// Returns the name of the NodeOp that rolls the failed nodes back, like [`recovery_name`].
+pub fn rollback_name(upgrade: &NodeOpUpgrade) -> String {
+    derived_name(upgrade, "rollback")
+}
+
+fn derived_name(upgrade: &NodeOpUpgrade, purpose: &str) -> String {
     let hash = short_hash(&[&upgrade.uid().unwrap_or_default()]);
-    let name = format!("{}-recovery-{}", upgrade.name_any(), &hash[..5]);
+    let name = format!("{}-{purpose}-{}", upgrade.name_any(), &hash[..5]);
     cut_with_hash(&name, MAX_NAME_LENGTH)
+}
+
+/// Returns the ID under which nodes record the image of the accepted request. It changes with the
+/// image, and when the upgrade is created again, but not with a retry.
+fn request_id(upgrade: &NodeOpUpgrade) -> String {
+    let requested_at = upgrade
+        .status
+        .as_ref()
+        .and_then(|status| status.accepted.as_ref()?.requested_at.as_ref())
+        .map(|time| time.0.as_second().to_string());
+    short_hash(&[
+        &upgrade.uid().unwrap_or_default(),
+        &requested_at.unwrap_or_default(),
+    ])
+}
+
+/// Returns the NodeOp that rolls `nodes` back, if they still have the image of this upgrade.
+pub fn rollback_node_op(upgrade: &NodeOpUpgrade, nodes: Vec<String>, agent_image: &str) -> NodeOp {
+    let scope = RollbackScope::InstalledFor(request_id(upgrade));
+    let spec = NodeOpSpec {
+        // A kubelet may ask for the credentials even if it has the image.
+        image_pull_secrets: upgrade.spec.image_pull_secrets.clone(),
+        ..rollback::spec(nodes, agent_image, &scope)
+    };
+    NodeOp {
+        metadata: metadata(upgrade, rollback_name(upgrade)),
+        spec: updated_rollback_spec(&upgrade.spec, spec),
+        status: None,
+    }
+}
+
+/// Returns the spec of a rollback with the settings that it takes from its upgrade. Maintenance
+/// windows and health checks are not among them, because they would prolong the damage.
+pub(crate) fn updated_rollback_spec(upgrade: &NodeOpUpgradeSpec, spec: NodeOpSpec) -> NodeOpSpec {
+    NodeOpSpec {
+        paused: upgrade.paused,
+        drain_options: Some(DrainOptions::from(&upgrade.drain_options)),
+        uncordon_on_failure: upgrade.uncordon_on_failure,
+        reboot_timeout_seconds: upgrade.reboot_timeout_seconds(),
+        verify: spec.verify.map(|verify| VerifyCommand {
+            active_deadline_seconds: upgrade.verify_timeout_seconds,
+            ..verify
+        }),
+        pod_resources: upgrade.pod_resources.clone(),
+        rollout: Rollout {
+            workload_timeout_seconds: upgrade.rollout.workload_timeout_seconds,
+            ..spec.rollout
+        },
+        ..spec
+    }
 }
 
 /// Returns the NodeOp that writes `image` to the recovery system of `nodes`, whose active system
@@ -101,7 +159,7 @@ pub(crate) fn recovery_spec(
         pinned_image: image.clone(),
         ..AcceptedRequest::default()
     };
-    let spec = spec(&upgrade.spec, stage, &accepted, settings);
+    let spec = spec(upgrade, stage, &accepted, settings);
     NodeOpSpec {
         node_selector: Some(no_node()),
         image,
@@ -140,11 +198,13 @@ fn metadata(upgrade: &NodeOpUpgrade, node_op_name: String) -> ObjectMeta {
 
 /// Builds the spec. The destructuring is exhaustive, so that a new field cannot be overlooked.
 fn spec(
-    upgrade: &NodeOpUpgradeSpec,
+    upgrade: &NodeOpUpgrade,
     stage: UpgradeStage,
     accepted: &AcceptedRequest,
     settings: &BuildSettings,
 ) -> NodeOpSpec {
+    let options = options(upgrade, stage, accepted);
+    let upgrade = &upgrade.spec;
     let NodeOpUpgradeSpec {
         image,
         image_pull_secrets,
@@ -160,6 +220,8 @@ fn spec(
         rollout,
         // Its default depends on another field.
         reboot_timeout_seconds: _,
+        // This starts another NodeOp.
+        rollback_on_failure: _,
         // These determine the stage.
         upgrade_active: _,
         upgrade_recovery: _,
@@ -172,7 +234,6 @@ fn spec(
     } = upgrade;
     // Only an upgrade of the active system disrupts the node.
     let active = stage.writes_active();
-    let options = options(upgrade, stage, accepted);
     // Objects created for the Go operator may have commas in their paths. kairos-agent splits
     // patterns at commas, so replace each with `?`, which matches any character.
     let excluded: Vec<String> = upgrade
@@ -196,7 +257,7 @@ fn spec(
         },
         cordon: active,
         uncordon_on_failure: *uncordon_on_failure,
-        drain_options: active.then(|| drain(drain_options)),
+        drain_options: active.then(|| DrainOptions::from(drain_options)),
         reboot_on_success: active,
         backoff_limit: BACKOFF_LIMIT,
         concurrency: Some(concurrency.clone()),
@@ -225,10 +286,12 @@ fn spec(
 
 /// Returns the options for the node agent.
 fn options(
-    upgrade: &NodeOpUpgradeSpec,
+    upgrade: &NodeOpUpgrade,
     stage: UpgradeStage,
     accepted: &AcceptedRequest,
 ) -> UpgradeOptions {
+    let request_id = stage.writes_active().then(|| request_id(upgrade));
+    let upgrade = &upgrade.spec;
     // A recovery stage does not skip a node for being up to date, because the running version says
     // nothing about the version of the recovery system.
     let skip = if upgrade.force || !stage.writes_active() {
@@ -265,25 +328,7 @@ fn options(
         debug: upgrade.debug,
         fallback_after_seconds: fallback_after_seconds
             .filter(|seconds| stage.writes_active() && *seconds > 0),
-    }
-}
-
-fn drain(options: &UpgradeDrainOptions) -> DrainOptions {
-    let UpgradeDrainOptions {
-        enabled,
-        force,
-        grace_period_seconds,
-        ignore_daemon_sets,
-        delete_empty_dir_data,
-        timeout_seconds,
-    } = *options;
-    DrainOptions {
-        enabled,
-        force,
-        grace_period_seconds,
-        ignore_daemon_sets,
-        delete_empty_dir_data,
-        timeout_seconds,
+        request_id,
     }
 }
 

@@ -158,6 +158,7 @@ impl Edit {
             uncordon_on_failure,
             pod_resources,
             paused: _,
+            rollback_on_failure: _,
             concurrency: _,
             stop_on_failure: _,
             active_deadline_seconds: _,

@@ -1,4 +1,4 @@
-//! The input and the result of a decision, and helpers for both NodeOps of an upgrade.
+//! The input and the result of a decision, and helpers for all NodeOps of an upgrade.
 
 use api_types::conditions::{self, Reason, types};
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
@@ -26,8 +26,10 @@ pub(crate) struct Observed<'a> {
     pub(crate) node_op: Option<&'a NodeOp>,
     /// The NodeOp with the name for the recovery system. Only read if the upgrade may have one.
     pub(crate) recovery_op: Option<&'a NodeOp>,
+    /// The NodeOp with the name for the rollback. Only read if the upgrade may have one.
+    pub(crate) rollback_op: Option<&'a NodeOp>,
     /// The other upgrades that take precedence. They are only looked up if this upgrade requests
-    /// new work or includes new nodes.
+    /// new work, or yields to later upgrades.
     pub(crate) precedence: &'a Precedence,
     /// The API server's message, if it rejected this reconcile's request.
     pub(crate) rejection: Option<&'a str>,

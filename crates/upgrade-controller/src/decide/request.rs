@@ -17,6 +17,7 @@ use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::change::{Change, Edit, is_retry};
+use super::rollback;
 use crate::status::is_terminal;
 
 /// Returns `true` if the upgrade requests work that the latest NodeOp does not cover.
@@ -68,6 +69,7 @@ pub(super) fn pending_retry<'a>(
 /// upgrade.
 pub(crate) fn yields_to_later_upgrades(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.spec.rollout.include_new_nodes
+        || rollback::is_requested_late(upgrade)
         || upgrade.status.as_ref().is_some_and(is_terminal)
             && Change::classify(upgrade) == Change::Replace
 }

@@ -17,6 +17,7 @@ mod messages;
 mod new_nodes;
 mod precedence;
 mod recovery;
+mod rollback;
 
 /// An upgrade and its NodeOp. Tests modify them as an administrator and the nodeop-controller
 /// would.
@@ -24,6 +25,7 @@ struct Fixture {
     upgrade: NodeOpUpgrade,
     node_op: Option<NodeOp>,
     recovery_op: Option<NodeOp>,
+    rollback_op: Option<NodeOp>,
     others: Vec<NodeOpUpgrade>,
     rejection: Option<&'static str>,
     second: i64,
@@ -36,6 +38,7 @@ impl Fixture {
             upgrade: upgrade(spec),
             node_op: None,
             recovery_op: None,
+            rollback_op: None,
             others: Vec::new(),
             rejection: None,
             second: 0,
@@ -101,6 +104,8 @@ impl Fixture {
     fn stored(&mut self, name: &str) -> (&mut Option<NodeOp>, &'static str) {
         if name == self.upgrade.name_any() {
             (&mut self.node_op, "")
+        } else if name == crate::build::node_op::rollback_name(&self.upgrade) {
+            (&mut self.rollback_op, " rollback")
         } else {
             (&mut self.recovery_op, " recovery")
         }
@@ -128,6 +133,7 @@ impl Fixture {
             upgrade: &self.upgrade,
             node_op: self.node_op.as_ref(),
             recovery_op: self.recovery_op.as_ref(),
+            rollback_op: self.rollback_op.as_ref(),
             precedence: &precedence,
             rejection: self.rejection,
             settings: &BuildSettings::default(),

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use api_types::conditions::{Reason, has_finished, types};
 use api_types::monitoring::{RolloutState, next_window, nodes_by_state, notable_nodes, since};
-use api_types::nodeop::{NodePhase, NodeStatus, NodeStep};
-use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, target_version};
+use api_types::nodeop::{FallbackPhase, NodePhase, NodeStatus, NodeStep};
+use api_types::nodeopupgrade::{
+    NodeOpUpgrade, NodeOpUpgradeStatus, RollbackPhase, UpgradePhase, target_version,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::conditions;
@@ -41,6 +43,10 @@ const NODE: ObjectGauge = ObjectGauge {
     name: "upgrade_node_since_timestamp_seconds",
     help: "When a node of an upgrade entered its step or failed",
 };
+const ROLLBACK: ObjectGauge = ObjectGauge {
+    name: "upgrade_node_rollback_info",
+    help: "1 for each failed node that returns or has returned to its previous image",
+};
 
 /// All gauges about upgrades, the most important one first.
 pub(crate) const GAUGES: &[&ObjectGauge] = &[
@@ -51,6 +57,7 @@ pub(crate) const GAUGES: &[&ObjectGauge] = &[
     &PROGRESS,
     &NEXT_WINDOW,
     &NODE,
+    &ROLLBACK,
 ];
 
 /// Returns the series of an upgrade.
@@ -92,6 +99,16 @@ pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
             .with("reason", entry.cause())
             .series(&NODE, since(entry))
     });
+    let rollbacks = notable_nodes(&status.node_statuses)
+        .into_iter()
+        .filter_map(|(name, entry)| {
+            let labels = object
+                .clone()
+                .with("node", name)
+                .with("state", rollback_state(status, name, entry)?)
+                .with("reason", entry.cause());
+            Some(labels.series(&ROLLBACK, 1))
+        });
     // Only a running upgrade can stall. A blocked upgrade has an alert of its own.
     let progress = match status.phase {
         _ if state != RolloutState::Running => None,
@@ -107,7 +124,29 @@ pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
         .chain(object.timestamp(&PROGRESS, progress.as_ref()))
         .chain(object.timestamp(&NEXT_WINDOW, next_window(status.rollout.as_ref()).as_ref()))
         .chain(nodes)
+        .chain(rollbacks)
         .collect()
+}
+
+/// Returns how far a failed node is on its way back to its previous image, if it is on that way.
+fn rollback_state(
+    status: &NodeOpUpgradeStatus,
+    name: &str,
+    entry: &NodeStatus,
+) -> Option<&'static str> {
+    let rollback = status
+        .rollback
+        .as_ref()
+        .and_then(|rollback| Some(rollback.nodes.get(name)?.phase));
+    let fallback = entry.fallback.as_ref().map(|fallback| fallback.phase);
+    Some(match (rollback, fallback) {
+        (Some(RollbackPhase::RolledBack), _) => "RolledBack",
+        (Some(RollbackPhase::Pending | RollbackPhase::Running), _) => "RollingBack",
+        (_, Some(FallbackPhase::Pending)) => "FallbackPending",
+        _ if entry.has_fallen_back() => "FellBack",
+        (Some(RollbackPhase::Skipped | RollbackPhase::Failed), _) => "NotRolledBack",
+        (None, _) => return None,
+    })
 }
 
 /// Returns the series of an upgrade that cannot be deserialized, and therefore does not start.
@@ -166,6 +205,11 @@ fn last_progress(upgrade: &NodeOpUpgrade, status: &NodeOpUpgradeStatus) -> Optio
         .iter()
         .flat_map(|recovery| recovery.nodes.values())
         .map(|node| node.last_updated.clone());
+    let rollback = status
+        .rollback
+        .iter()
+        .flat_map(|rollback| rollback.nodes.values())
+        .map(|node| node.last_updated.clone());
     status
         .node_statuses
         .values()
@@ -175,6 +219,7 @@ fn last_progress(upgrade: &NodeOpUpgrade, status: &NodeOpUpgradeStatus) -> Optio
             _ => entry.since.clone(),
         })
         .chain(recovery)
+        .chain(rollback)
         .flatten()
         .max()
 }

@@ -2,8 +2,8 @@
 //! itself.
 
 use api_types::conditions::{Reason, has_finished, types};
-use api_types::nodeop::{NodePhase, NodeReason, NodeStatus};
-use api_types::nodeopupgrade::{Deferral, NodeOpUpgradeStatus, UpgradePhase};
+use api_types::nodeop::{FallbackPhase, NodePhase, NodeReason, NodeStatus};
+use api_types::nodeopupgrade::{Deferral, NodeOpUpgradeStatus, RollbackPhase, UpgradePhase};
 use operator_runtime::conditions;
 
 use crate::node_result::NodeResult;
@@ -29,6 +29,8 @@ pub(crate) fn reports(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus)
     new_warnings(before, after)
         .chain(node_reports)
         .chain(recovery_failures(before, after))
+        .chain(fallbacks(before, after))
+        .chain(rollbacks(before, after))
         .chain(upgrade_change(before, after))
         .chain(new_exclusion(before, after))
         .chain(deferred_edit(before, after))
@@ -122,6 +124,58 @@ fn recovery_failures<'a>(
                 result: Some(NodeResult::Failed),
                 ..Report::warning(Reason::RecoveryFailed.as_str(), note).on_node(name)
             })
+        })
+}
+
+/// Returns a report for each failed node that has just fallen back.
+fn fallbacks<'a>(
+    before: &'a NodeOpUpgradeStatus,
+    after: &'a NodeOpUpgradeStatus,
+) -> impl Iterator<Item = Report> {
+    let has_fallen_back = |entry: &NodeStatus| {
+        let phase = entry.fallback.as_ref().map(|fallback| fallback.phase);
+        phase == Some(FallbackPhase::Completed)
+    };
+    after
+        .node_statuses
+        .iter()
+        .filter(move |(name, entry)| {
+            has_fallen_back(entry) && !before.node_statuses.get(*name).is_some_and(has_fallen_back)
+        })
+        .map(|(name, entry)| {
+            let failure = entry.failure.as_deref().unwrap_or_default();
+            let note = format!("{name} has fallen back to its previous image. {failure}");
+            Report::warning("NodeFellBack", note).on_node(name)
+        })
+}
+
+/// Returns a report for each node whose rollback has just got a result.
+fn rollbacks<'a>(
+    before: &'a NodeOpUpgradeStatus,
+    after: &'a NodeOpUpgradeStatus,
+) -> impl Iterator<Item = Report> {
+    after
+        .rollback
+        .iter()
+        .flat_map(|rollback| &rollback.nodes)
+        .filter_map(move |(name, node)| {
+            let then = before
+                .rollback
+                .as_ref()
+                .and_then(|rollback| rollback.nodes.get(name));
+            if then.is_some_and(|then| then.phase == node.phase) {
+                return None;
+            }
+            let message = after.node_statuses.get(name)?.message.as_deref()?;
+            let note = format!("{name}: {message}");
+            let report = match node.phase {
+                RollbackPhase::Pending | RollbackPhase::Running => return None,
+                RollbackPhase::RolledBack => Report::normal("NodeRolledBack", note),
+                RollbackPhase::Skipped | RollbackPhase::Failed => {
+                    Report::warning(Reason::RollbackFailed.as_str(), note)
+                }
+            };
+            Some(report.on_node(name))
         })
 }
 

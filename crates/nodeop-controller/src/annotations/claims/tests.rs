@@ -198,6 +198,7 @@ async fn claim_publishes_event_only_if_it_cordons() {
             &owner(OWN),
             scheduling,
             RecordChange::Keep,
+            Verification::Unchanged,
         )
         .await;
         assert!(is_claimed.unwrap());
@@ -217,6 +218,7 @@ async fn changed_node_is_not_claimed() {
         &owner(OWN),
         Scheduling::Cordon,
         RecordChange::Keep,
+        Verification::Unchanged,
     )
     .await;
     assert!(!is_claimed.unwrap());
@@ -320,6 +322,7 @@ async fn claim_survives_only_a_heartbeat() {
             &owner,
             Scheduling::Cordon,
             RecordChange::Keep,
+            Verification::Unchanged,
         )
         .await;
         assert_eq!(result.unwrap(), expected, "{change}");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_types::agent::{OTHER_BOOT, StepResult};
+use api_types::agent::{OTHER_BOOT, StepResult, watchdog_seconds};
 use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, VALUE_TRUE};
 use api_types::nodeop::{NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
 use k8s_openapi::api::batch::v1::Job;
@@ -14,9 +14,10 @@ use operator_runtime::owners::is_controlled_by;
 use serde_json::json;
 
 use super::disruption::{give_up_slot, replaced};
+use super::fallback::await_fallback;
 use super::pods::{self, MIN_AGE};
 use super::verify::after_verification;
-use crate::annotations::claims;
+use crate::annotations::{claims, marks};
 use crate::node::preconditions::{self, Action, Check};
 use crate::objects::{self, job_name};
 use crate::observe::admission::explain_rejection;
@@ -164,9 +165,14 @@ pub(super) async fn running(
         {
             Ok(failed(entry, &job, &pods, reason, message))
         }
-        Some(_) => succeeded(pass, &name, entry, &pods).await,
+        Some(_) => succeeded(pass, node, entry, &pods).await,
         None => {
             let outcome = unfinished(pass, node, entry, &job, pods.first()).await?;
+            let outcome = if is_ended(&job) {
+                outcome
+            } else {
+                await_fallback(node, outcome)
+            };
             enforce_deadline(pass, &name, entry, &job, pods.first(), outcome).await
         }
     }
@@ -175,21 +181,23 @@ pub(super) async fn running(
 /// Records the success at once, because Kubernetes deletes the Job after its TTL.
 async fn succeeded(
     pass: &ReconcileContext<'_>,
-    node: &str,
+    node: &Node,
     entry: &mut NodeStatus,
     pods: &[Arc<Pod>],
 ) -> Result<StepOutcome> {
     let spec = &pass.node_op.spec;
+    marks::forget_fallback(pass.context, pass.node_op, node).await?;
     let has_succeeded = |pod: &&Arc<Pod>| matches!(progress(pod), Progress::Succeeded(_));
     let pod = pods.iter().find(has_succeeded);
     entry.report = pod.and_then(|pod| pods::report(pod));
+    entry.watchdog_seconds = entry.report.as_deref().and_then(watchdog_seconds);
     let warning = pod.and_then(|pod| pods::warning(pod));
     set_warning(entry, NodeReason::CommandWarning, warning.as_deref());
     if spec.reboot_on_success {
         // The reboot has to end the boot in which the command succeeded. That is the boot in which
         // it started, unless the Job may have repeated it in another one.
         if entry.boot_id.is_none() || pass.node_op.spec.idempotent {
-            entry.boot_id = claims::read_boot_id(pass.context, node).await?;
+            entry.boot_id = claims::read_boot_id(pass.context, &node.name_any()).await?;
         }
         entry.reboot_status = Some(RebootStatus::Pending);
         Ok(StepOutcome::Next(NodeStep::AwaitingReboot))

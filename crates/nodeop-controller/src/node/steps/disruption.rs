@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus, WorkloadPhase};
+use api_types::nodeopupgrade::installs_image;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
 use super::pods::node_not_ready;
-use crate::annotations::claims::{self, Cordon, RecordChange, Scheduling, claimed_by};
+use crate::annotations::claims::{
+    self, Cordon, RecordChange, Scheduling, Verification, claimed_by,
+};
 use crate::annotations::marks;
 use crate::annotations::repair::needs_repair;
 use crate::drain::{self, DrainPlan, Progress};
@@ -270,7 +273,13 @@ async fn write_claim(
     } else {
         Scheduling::Unchanged
     };
-    if claims::claim(pass.context, node, &pass.owner, scheduling, record).await? {
+    let verification = if installs_image(pass.node_op) {
+        Verification::Announce
+    } else {
+        Verification::Unchanged
+    };
+    let owner = &pass.owner;
+    if claims::claim(pass.context, node, owner, scheduling, record, verification).await? {
         entry.claim_time.get_or_insert(Time(pass.now));
         let others = other_nodes_not_ready(&pass.nodes, Some(&node.name_any()));
         set_warning(entry, NodeReason::OtherNodesNotReady, others.as_deref());
@@ -424,6 +433,7 @@ pub(super) async fn restore_cordon(
             &pass.owner,
             Scheduling::Cordon,
             RecordChange::Keep,
+            Verification::Unchanged,
         )
         .await?;
     }

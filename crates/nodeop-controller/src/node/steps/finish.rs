@@ -6,18 +6,20 @@ use api_types::agent::StepResult;
 use api_types::nodeop::{
     CordonOwner, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
 };
+use api_types::nodeopupgrade::installs_image;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::text::one_line;
 
 use crate::annotations::claims::Cordon;
-use crate::annotations::marks;
+use crate::annotations::marks::{self, Service};
+use crate::annotations::verification;
 use crate::cleanup;
 use crate::node::recheck;
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::entry::{MAX_MESSAGE_BYTES, StepOutcome, is_in_progress, set_warning};
+use crate::state::entry::{MAX_MESSAGE_BYTES, StepOutcome, failure, is_in_progress, set_warning};
 use crate::state::observed::{is_cordoned, is_schedulable, readiness};
 use crate::state::placement::has_substitute;
 use crate::state::reason::{FailureReason, WaitReason};
@@ -65,10 +67,19 @@ pub(super) async fn finish(
         let capacity = capacity(pass, name, state);
         let may_be_uncordoned =
             entry.step == Some(NodeStep::Verifying) && entry.claim_time.is_some() && spec.cordons();
-        match cordon_after_failure(spec, entry.step, state, (*reason).into(), capacity) {
+        let cordon = match cordon_after_failure(spec, entry.step, state, (*reason).into(), capacity)
+        {
             Cordon::TakeOver if may_be_uncordoned => Cordon::Restore,
             cordon => cordon,
-        }
+        };
+        let service = match (cordon, capacity) {
+            (Cordon::RemoveAny, Capacity::Elsewhere) => Service::Resumed,
+            _ => Service::Limited,
+        };
+        let fallback =
+            marks::set_fallback(pass.context, pass.node_op, name, entry, service).await?;
+        entry.fallback = fallback.map(|fallback| fallback.to_status());
+        cordon
     } else if matches!(outcome, StepOutcome::Completed(_)) {
         Cordon::RemoveAny
     } else {
@@ -97,6 +108,14 @@ pub(super) async fn finish(
 
     if matches!(outcome, StepOutcome::Completed(_)) {
         recheck::watch(pass.node_op, entry, pass.now);
+    }
+    if let StepOutcome::Failed(_, cause) = &outcome
+        && installs_image(pass.node_op)
+    {
+        entry.failure = entry
+            .state
+            .is_some_and(NodeState::is_changed)
+            .then(|| failure(cause));
     }
     Ok(describe(outcome, name, node, entry, was_cordoned))
 }
@@ -197,6 +216,14 @@ fn describe(
             ),
             (None, None) => (cause, None),
         };
+        // The fallback comes first, whatever else the cause suggests.
+        let fallback = entry
+            .fallback
+            .as_ref()
+            .filter(|fallback| fallback.time.is_some());
+        let next_step = fallback
+            .map(|fallback| fallback.describe(name))
+            .or(next_step);
         let rest = sentences(facts.iter().chain(&next_step).map(String::as_str));
         if rest.is_empty() {
             return cause;
@@ -225,7 +252,13 @@ async fn update_marks(
         StepOutcome::Failed(..) if entry.state.is_some_and(NodeState::is_changed) => {
             marks::set(pass.context, pass.node_op, &node.name_any(), entry).await
         }
-        StepOutcome::Completed(_) => marks::clear(pass.context, pass.node_op, node, entry).await,
+        StepOutcome::Completed(_) => {
+            // An operation that only cordons has no verification, but it removes the cordon.
+            if pass.node_op.spec.disrupts() && verification::fallback(node).is_some() {
+                marks::keep_image(pass.context, node).await?;
+            }
+            marks::clear(pass.context, pass.node_op, node, entry).await
+        }
         _ => Ok(()),
     }
 }

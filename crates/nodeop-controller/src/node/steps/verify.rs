@@ -9,6 +9,7 @@ use operator_runtime::api::Result;
 use super::pods::{self, Created};
 use super::reboot::record_reports;
 use crate::annotations::claims::{self, cordoned_by};
+use crate::annotations::marks;
 use crate::cleanup;
 use crate::node::recheck::has_left_verified_boot;
 use crate::objects::{reboot_pod_name, verify_pod, verify_pod_name};
@@ -64,6 +65,9 @@ pub(super) async fn verifying(
         return pods::replace_pod(pass, &pod).await;
     }
     if matches!(progress(&pod), Progress::Succeeded(_)) {
+        if spec.disrupts() {
+            marks::keep_image(pass.context, node).await?;
+        }
         entry.verified_boot_id = boot.map(str::to_owned);
     }
     if spec.verify.is_some()

@@ -304,7 +304,7 @@ pub(super) fn mark(world: &World, node: &str, annotation: &str) -> Value {
 
 /// Returns the annotations of a schedulable node that still runs the system which has failed.
 pub(super) fn left_by_failure() -> Value {
-    let system = crate::annotations::repair::failed_system(&node("any", &json!({})));
+    let system = crate::state::system::failed_system(&node("any", &json!({})));
     json!({ANNOTATION_UNVERIFIED: "shop/rollout", ANNOTATION_FAILED_SYSTEM: system})
 }
 

@@ -64,6 +64,7 @@ fn stage_determines_commands_and_disruption() {
             stage,
             skip,
             fallback_after_seconds: (input != only_recovery).then_some(1800),
+            request_id: (input != only_recovery).then(|| request_id(&upgrade("image: i"))),
             ..UpgradeOptions::default()
         };
         for (command, step) in [(&checks.command, "preflight"), (&spec.command, "apply")] {
@@ -129,7 +130,7 @@ fn spec_of(input: &Value) -> Value {
     let input: NodeOpUpgradeSpec = serde_json::from_value(input.clone()).unwrap();
     let accepted = AcceptedRequest::default();
     let spec = spec(
-        &input,
+        &NodeOpUpgrade::new("to-v2", input.clone()),
         input.first_stage(),
         &accepted,
         &BuildSettings::default(),
@@ -156,6 +157,8 @@ fn every_field_reaches_node_op() {
     let named: BTreeSet<&str> = table
         .iter()
         .filter_map(|(field, ..)| field.split('/').nth(1))
+        // This field starts another NodeOp; see `decide::tests::rollback`.
+        .chain(["rollbackOnFailure"])
         .collect();
     let fields: BTreeSet<&str> = plain
         .as_object()

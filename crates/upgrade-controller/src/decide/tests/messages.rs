@@ -44,6 +44,25 @@ const SITUATIONS: &[Situation] = &[
     ("an edit follows a failure", || after(down("WatchdogArmed"), |fixture| {
         fixture.edit("image: i\ndebug: true");
     })),
+    ("a rollback runs", || rollback::started(rollback::SPEC)),
+    ("a rollback has succeeded", || after(rollback::started(rollback::SPEC), |fixture| {
+        fixture.report_rollback(COMPLETED, "b: {phase: Completed}");
+    })),
+    ("a rollback skips its node", || after(rollback::started(rollback::SPEC), |fixture| {
+        let node = "b: {phase: Completed, reason: Skipped, message: 'Skipped: WHY.'}";
+        fixture.report_rollback(COMPLETED, node);
+    })),
+    ("a rollback fails", || after(rollback::started(rollback::SPEC), |fixture| {
+        fixture.report_rollback(FAILED, "b: {phase: Failed, message: CAUSE.}");
+    })),
+    ("a policy rejects a rollback", || Fixture {
+        rejection: Some("CAUSE"),
+        ..rollback::failed(rollback::SPEC, rollback::B_FAILED)
+    }),
+    ("a new image waits for a rollback", || after(rollback::started(rollback::SPEC), |fixture| {
+        fixture.report_rollback(RUNNING, "b: {phase: Running, step: Rebooting}");
+        fixture.edit("image: other");
+    })),
     ("the NodeOp is deleted", || after(running(), |fixture| {
         fixture.node_op = None;
     })),

@@ -1,0 +1,55 @@
+//! What the rollback watchdog does with a node that has failed, in the node's status.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::names::ANNOTATION_PENDING_VERIFICATION;
+
+/// The automatic fallback of a node whose new image was not verified.
+#[derive(JsonSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NodeFallback {
+    /// Pending, Completed or Cancelled.
+    pub phase: FallbackPhase,
+
+    /// Approximate time at which the node falls back. Only set while the fallback is pending and
+    /// the node has been Ready with the new image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<Time>,
+}
+
+/// How far an automatic fallback has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum FallbackPhase {
+    /// The node is going to reboot into its previous image.
+    Pending,
+    /// The node has rebooted into its previous image.
+    Completed,
+    /// The node no longer falls back, for example because an administrator has kept the image.
+    Cancelled,
+}
+
+impl NodeFallback {
+    /// Returns the state of the node and the next step, for the message of its failure.
+    pub fn describe(&self, node: &str) -> String {
+        let keep = format!(
+            "To keep the new image, run `kubectl annotate node {node} \
+             {ANNOTATION_PENDING_VERIFICATION}-`."
+        );
+        match (self.phase, &self.time) {
+            (FallbackPhase::Pending, Some(time)) => format!(
+                "The node falls back to its previous image at about {}. {keep}",
+                time.0.strftime("%Y-%m-%d %H:%M UTC")
+            ),
+            (FallbackPhase::Pending, None) => {
+                format!("If the node comes up with the new image, it falls back later. {keep}")
+            }
+            (FallbackPhase::Completed, _) => {
+                "The node has fallen back to its previous image. Set spec.image to a working image."
+                    .to_owned()
+            }
+            (FallbackPhase::Cancelled, _) => "The node no longer falls back by itself.".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! The annotation `pending-verification`, which tells a node's rollback watchdog not to keep its
+//! new image yet.
+//!
+//! A Ready kubelet proves little. If no Pod starts on the only node of a cluster, the operator is
+//! gone too, and cannot even report the failure. So the operator announces the verification before
+//! it writes the image, and the watchdog on the node boots the previous image unless the
+//! announcement is withdrawn in time. The watchdog only looks at whether the annotation exists. Its
+//! value is for this controller, which has to know when to remove it.
+//!
+//! For example, with the default timeouts, an image on which no Pod starts goes like this:
+//!
+//! ```text
+//! 02:00  the claim of worker-1 sets the annotation
+//! 02:05  the node is Ready with the new image, and the watchdog starts to count
+//! 02:20  the verification times out; the annotation gets a `fallback` with the time 02:35
+//! 02:35  the watchdog reboots the node into its previous image
+//! 02:37  the sweep sees the new boot, and replaces the annotation with `next-boot`
+//! ```
+//!
+//! An annotation without a [`Fallback`] belongs to a claim, and ends with it at the latest. One
+//! with a `Fallback` outlives its claim and its NodeOp, so that a retry cannot cancel the fallback
+//! of a node on which nothing can run. It ends when a verification passes, when a new image is
+//! written, or when [`review`] says so.
+//!
+//! What must stay true: the watchdog reboots without a drain. So the annotation has to go whenever
+//! the node is given Pods that could run elsewhere. It stays if the node is uncordoned only because
+//! its Pods have no other node.
+
+use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_PENDING_VERIFICATION};
+use api_types::nodeop::{FallbackPhase, NodeFallback};
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::state::observed::{annotation, boot_id, is_cordoned, readiness};
+use crate::state::system::versions_hash;
+
+/// How much earlier than announced a node may be back from its fallback. The watchdog starts to
+/// count when it sees the node Ready, which the controller learns a little later.
+const MAX_EARLY: SignedDuration = SignedDuration::from_mins(2);
+/// Time after the latest possible fallback at which the watchdog is considered stopped.
+const MAX_LATE: SignedDuration = SignedDuration::from_mins(10);
+
+/// The value of the annotation, as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct PendingVerification {
+    /// The NodeOp that has set the annotation, as `namespace/name@uid`.
+    pub operation: String,
+    /// Set once the node has failed after its reboot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fallback: Option<Fallback>,
+}
+
+/// The fallback that a failed node is waiting for.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Fallback {
+    /// The image that was not verified.
+    pub image: String,
+    /// Seconds for which the watchdog waits, once the node is Ready with that image.
+    pub seconds: i32,
+    /// The last boot that the Node has reported.
+    #[serde(rename = "bootID")]
+    pub boot_id: String,
+    /// A hash of the versions that the kubelet has reported in that boot.
+    pub versions: String,
+    /// When the watchdog is expected to act. `None` if the node has not come back from its reboot,
+    /// in which case `boot_id` is the boot before the upgrade.
+    pub time: Option<Time>,
+    /// `true` if the node had the cordon of an administrator when it failed. Unlike an operation's
+    /// cordon, that leaves no trace when it is removed.
+    pub has_foreign_cordon: bool,
+}
+
+impl Fallback {
+    /// Returns the fallback in the node's current boot, in which the watchdog has been counting
+    /// since `ready_since`.
+    pub(crate) fn in_current_boot(self, node: &Node, ready_since: Option<Timestamp>) -> Self {
+        let wait = SignedDuration::from_secs(self.seconds.into());
+        Self {
+            boot_id: boot_id(node).unwrap_or_default().to_owned(),
+            versions: versions_hash(node),
+            time: ready_since.and_then(|since| since.checked_add(wait).ok().map(Time)),
+            ..self
+        }
+    }
+
+    /// Returns what the status of the node says about this fallback.
+    pub(crate) fn to_status(&self) -> NodeFallback {
+        NodeFallback {
+            phase: FallbackPhase::Pending,
+            time: self.time.clone(),
+        }
+    }
+}
+
+impl PendingVerification {
+    /// Reads the annotation. The watchdog obeys any value, so one that cannot be parsed counts as
+    /// an annotation without a fallback.
+    pub(crate) fn from_node(node: &Node) -> Option<Self> {
+        let value = annotation(node, ANNOTATION_PENDING_VERIFICATION)?;
+        Some(serde_json::from_str(value).unwrap_or_default())
+    }
+
+    /// Returns the value of the annotation.
+    pub(crate) fn to_annotation(&self) -> String {
+        // Serializing plain values cannot fail.
+        serde_json::to_string(self).unwrap_or_default()
+    }
+}
+
+/// Returns the fallback of a node that has failed, until it is known to be over.
+pub(crate) fn fallback(node: &Node) -> Option<Fallback> {
+    PendingVerification::from_node(node)?.fallback
+}
+
+/// Returns the time at which the watchdog is going to end the node's current boot.
+pub(crate) fn fallback_time(node: &Node) -> Option<Timestamp> {
+    let fallback = fallback(node).filter(|fallback| boot_id(node) == Some(&fallback.boot_id))?;
+    Some(fallback.time?.0)
+}
+
+/// What has become of the fallback of a node.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Review {
+    /// The fallback is still expected.
+    Unchanged,
+    /// The node has booted the new image again, so the watchdog counts from the start.
+    Restarted(Fallback),
+    /// The node has booted its previous image.
+    FellBack,
+    /// The node must not fall back, or will not.
+    Cancelled,
+}
+
+/// Reviews the fallback of a node. Pure.
+pub(crate) fn review(node: &Node, fallback: &Fallback, now: Timestamp) -> Review {
+    let late_by = fallback
+        .time
+        .as_ref()
+        .map(|time| now.duration_since(time.0));
+    if boot_id(node).is_some_and(|boot| boot != fallback.boot_id) {
+        // No Pod reports what the node has booted. Two images may have the same versions, so the
+        // time of the reboot counts too.
+        let has_fallen_back = late_by
+            .is_some_and(|late| late >= -MAX_EARLY || versions_hash(node) != fallback.versions);
+        return if has_fallen_back {
+            Review::FellBack
+        } else {
+            Review::Restarted(fallback.clone().in_current_boot(node, Some(now)))
+        };
+    }
+    let had_cordon =
+        fallback.has_foreign_cordon || annotation(node, ANNOTATION_CORDONED_BY).is_some();
+    // The watchdog waits up to twice as long if it loses the API server in between.
+    let max_delay = SignedDuration::from_secs(fallback.seconds.into()) + MAX_LATE;
+    let is_overdue = readiness(node).is_ok() && late_by.is_some_and(|late| late > max_delay);
+    if (had_cordon && !is_cordoned(node)) || is_overdue {
+        Review::Cancelled
+    } else {
+        Review::Unchanged
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::testing::{at, parse};
+
+    fn node(boot: &str, kernel: &str, rest: &Value) -> Node {
+        let mut node = json!({"metadata": {}, "status": {
+            "conditions": [{"type": "Ready", "status": "True"}],
+            "nodeInfo": {"bootID": boot, "kernelVersion": kernel},
+        }});
+        for (key, value) in rest.as_object().unwrap() {
+            node[key] = value.clone();
+        }
+        parse(&node)
+    }
+
+    /// A node that has been Ready with the new image since second 0, and falls back at 1800.
+    fn pending() -> Fallback {
+        let fallback = Fallback {
+            image: "os:v2".to_owned(),
+            seconds: 1800,
+            boot_id: String::new(),
+            versions: String::new(),
+            time: None,
+            has_foreign_cordon: false,
+        };
+        fallback.in_current_boot(&node("boot-2", "new", &json!({})), Some(at(0)))
+    }
+
+    #[test]
+    fn reboot_is_fallback_by_time_or_versions() {
+        let review = |kernel, now| review(&node("boot-3", kernel, &json!({})), &pending(), at(now));
+        assert_eq!(review("new", 1850), Review::FellBack);
+        assert_eq!(review("old", 600), Review::FellBack);
+        let Review::Restarted(restarted) = review("new", 600) else {
+            panic!("a power cycle is no fallback");
+        };
+        assert_eq!(restarted.time, Some(Time(at(2400))));
+        assert_eq!(restarted.boot_id, "boot-3");
+    }
+
+    #[test]
+    fn node_that_comes_back_late_starts_counting() {
+        let down = Fallback {
+            time: None,
+            ..pending()
+        };
+        let review = review(&node("boot-3", "other", &json!({})), &down, at(9000));
+        assert!(
+            matches!(&review, Review::Restarted(late) if late.time == Some(Time(at(10_800)))),
+            "{review:?}"
+        );
+    }
+
+    #[test]
+    fn only_manual_uncordon_cancels() {
+        let trace = json!({"annotations": {ANNOTATION_CORDONED_BY: "shop/op@1"}});
+        let cordon = json!({"unschedulable": true});
+        for (rest, has_foreign_cordon, expected) in [
+            (
+                json!({"metadata": trace, "spec": cordon}),
+                false,
+                Review::Unchanged,
+            ),
+            (json!({"metadata": trace}), false, Review::Cancelled),
+            (json!({"spec": cordon}), true, Review::Unchanged),
+            (json!({}), true, Review::Cancelled),
+            // The operator has uncordoned the only node.
+            (json!({}), false, Review::Unchanged),
+        ] {
+            let fallback = Fallback {
+                has_foreign_cordon,
+                ..pending()
+            };
+            let found = review(&node("boot-2", "new", &rest), &fallback, at(60));
+            assert_eq!(found, expected, "{rest}");
+        }
+    }
+
+    // An administrator has stopped the watchdog at the console. Other operations must not wait for
+    // this node forever.
+    #[test]
+    fn overdue_fallback_is_given_up() {
+        let review = |now| review(&node("boot-2", "new", &json!({})), &pending(), at(now));
+        assert_eq!(review(4200), Review::Unchanged);
+        assert_eq!(review(4201), Review::Cancelled);
+    }
+}

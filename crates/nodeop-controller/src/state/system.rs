@@ -1,0 +1,50 @@
+//! Recognizes the system that a node runs, from what its Node reports. Pure.
+
+use api_types::names::{ANNOTATION_FAILED_SYSTEM, LABEL_BOOT_STATE};
+use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt as _;
+use operator_runtime::names::short_hash;
+
+use crate::state::observed::{annotation, boot_id};
+
+/// Returns the value of the annotation `failed-system` for what the node runs now.
+pub(crate) fn failed_system(node: &Node) -> String {
+    format!("{}/{}", boot_hash(node), versions_hash(node))
+}
+
+/// Returns `true` if the node runs the system with which an upgrade has failed there.
+pub(crate) fn runs_failed_system(node: &Node) -> bool {
+    let Some((boot, versions)) =
+        annotation(node, ANNOTATION_FAILED_SYSTEM).and_then(|value| value.split_once('/'))
+    else {
+        return false;
+    };
+    // In the boot that has failed, the node runs the failed system. In a later boot it does so if
+    // it reports the same versions, unless it has booted its passive or recovery image: two images
+    // may report the same versions. The label is ignored in the failed boot, because it may still
+    // describe the boot before.
+    let runs_other_image = node
+        .labels()
+        .get(LABEL_BOOT_STATE)
+        .is_some_and(|state| state == "passive" || state == "recovery");
+    boot == boot_hash(node) || (versions == versions_hash(node) && !runs_other_image)
+}
+
+fn boot_hash(node: &Node) -> String {
+    short_hash(&[boot_id(node).unwrap_or_default()])
+}
+
+/// Returns a hash of the versions that the kubelet reports, which differ between most images.
+pub(crate) fn versions_hash(node: &Node) -> String {
+    let info = node
+        .status
+        .as_ref()
+        .and_then(|status| status.node_info.clone())
+        .unwrap_or_default();
+    short_hash(&[
+        &info.os_image,
+        &info.kernel_version,
+        &info.kubelet_version,
+        &info.container_runtime_version,
+    ])
+}

@@ -1,0 +1,287 @@
+//! Rolls the failed nodes back through another NodeOp, if `spec.rollbackOnFailure` asks for it.
+//!
+//! The rollback is an epilogue. The attempt has failed for good before it starts, and the rest of
+//! the controller treats the upgrade as finished from then on: it blocks no other upgrade, a backup
+//! restores it as failed, and only a retry or a new image restarts it. Only users see a difference,
+//! because the condition Failed is not True until the rollback has a result.
+//!
+//! `status.rollback.nodes` lists the nodes before the NodeOp is created, and keeps their results
+//! after it is gone, so that no node gets a second rollback. If the NodeOp is missing while
+//! `status.rollback.nodeOpName` is set, another client has deleted it.
+//!
+//! The controller selects every failed node that may have booted the image. Whether a node still
+//! has that image, and a previous one that is worth returning to, is for the node agent to decide.
+
+use api_types::conditions::{Reason, types};
+use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeState, NodeStatus, RebootStatus};
+use api_types::nodeopupgrade::{
+    NodeOpUpgrade, NodeOpUpgradeStatus, RollbackNode, RollbackPhase, RollbackStatus, UpgradePhase,
+};
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use operator_runtime::conditions;
+
+use super::plan::{
+    Action, DELETION_POLL, Observed, Plan, Then, act, is_own, is_replaced, is_running, reported,
+    waiting,
+};
+use super::recovery::is_finished;
+use crate::build::node_op::{rollback_name, rollback_node_op, updated_rollback_spec};
+use crate::status::{self, is_terminal};
+
+/// Continues an upgrade whose request needs no new NodeOp. `status` and `then` are the result that
+/// the upgrade would have without a rollback.
+pub(super) fn follow(
+    observed: &Observed<'_>,
+    mut status: NodeOpUpgradeStatus,
+    then: Then,
+    now: Timestamp,
+) -> Plan {
+    let upgrade = observed.upgrade;
+    let Some(mut rollback) = status.rollback.take().or_else(|| begin(observed, &status)) else {
+        return Plan::update(status, then);
+    };
+    let node_op = own_node_op(observed);
+    let action = if let Some(node_op) = node_op {
+        mirror(&mut rollback, node_op);
+        update(upgrade, node_op)
+    } else if rollback.is_finished() {
+        None
+    } else {
+        create(observed, &mut rollback)
+    };
+    let is_recorded = upgrade
+        .status
+        .as_ref()
+        .is_some_and(|stored| stored.rollback.is_some());
+    let status = status::with_rollback(status, upgrade, rollback, node_op, now);
+    match (action, observed.rejection) {
+        (None, _) => Plan::report(status),
+        (Some(_), _) if !is_recorded => Plan::update(status, Then::DecideAgain),
+        (Some(action), None) => Plan::Act(action),
+        (Some(_), Some(cause)) => {
+            let message = format!(
+                "{} The API server rejects nodeop/{}: {cause}",
+                status.message.as_deref().unwrap_or_default(),
+                rollback_name(upgrade)
+            );
+            let reason = Reason::NodeOpRejected;
+            Plan::report(status::set(status, upgrade, None, reason, &message, now))
+        }
+    }
+}
+
+/// Returns `true` if the field was set on an upgrade that had already failed, and the rollback has
+/// not started.
+pub(super) fn is_requested_late(upgrade: &NodeOpUpgrade) -> bool {
+    upgrade.spec.rollback_on_failure
+        && upgrade.status.as_ref().is_some_and(|status| {
+            is_terminal(status)
+                && status.rollback.is_none()
+                && status.node_statuses.values().any(may_have_booted_image)
+        })
+}
+
+/// Returns the first state of the rollback, if one is due.
+fn begin(observed: &Observed<'_>, status: &NodeOpUpgradeStatus) -> Option<RollbackStatus> {
+    let spec = &observed.upgrade.spec;
+    let has_failed = conditions::is_true(&status.conditions, types::FAILED);
+    // One commit may set the field in the upgrades of all past versions.
+    let is_obsolete = is_requested_late(observed.upgrade)
+        && (status.covered_by.is_some() || observed.precedence.superseding.is_some());
+    if !spec.rollback_on_failure || !has_failed || is_obsolete {
+        return None;
+    }
+    let rollback = RollbackStatus {
+        nodes: status
+            .node_statuses
+            .iter()
+            .filter(|(_, entry)| may_have_booted_image(entry))
+            .map(|(name, _)| (name.clone(), RollbackNode::default()))
+            .collect(),
+        ..RollbackStatus::default()
+    };
+    (!rollback.nodes.is_empty()).then_some(rollback)
+}
+
+/// Returns `true` if the node has failed, and runs the image or has fallen back from it. A node
+/// that has not rebooted still runs its previous image, and nothing can run on one that is down.
+fn may_have_booted_image(entry: &NodeStatus) -> bool {
+    let has_booted = entry.state == Some(NodeState::Unverified)
+        || entry.reboot_status == Some(RebootStatus::Completed);
+    entry.has_failed_after_command() && has_booted && entry.reason != Some(NodeReason::NodeReplaced)
+}
+
+fn own_node_op<'a>(observed: &Observed<'a>) -> Option<&'a NodeOp> {
+    let node_op = observed.rollback_op;
+    node_op.filter(|node_op| is_own(node_op, observed.upgrade))
+}
+
+/// Returns the request that creates the NodeOp. Ends the rollback instead if that is impossible, or
+/// no longer wanted.
+fn create(observed: &Observed<'_>, rollback: &mut RollbackStatus) -> Option<Action> {
+    let upgrade = observed.upgrade;
+    let name = rollback_name(upgrade);
+    // The nodes have pulled the agent of the upgrade, and may be unable to pull a newer one.
+    let agent_image = observed
+        .node_op
+        .filter(|node_op| is_own(node_op, upgrade))
+        .and_then(|node_op| node_op.spec.advanced.agent_image.as_deref())
+        .or(observed.settings.agent_image.as_deref());
+    let (phase, why) = match agent_image {
+        _ if rollback.node_op_name.is_some() => (
+            RollbackPhase::Failed,
+            format!("The NodeOp {name} was deleted before it finished."),
+        ),
+        _ if !upgrade.spec.rollback_on_failure => (RollbackPhase::Skipped, STOPPED.to_owned()),
+        _ if observed.rollback_op.is_some() => (
+            RollbackPhase::Failed,
+            format!("Another NodeOp has the name {name}."),
+        ),
+        None => (
+            RollbackPhase::Failed,
+            "The upgrade-controller does not know the image of the node agent (--agent-image)."
+                .to_owned(),
+        ),
+        Some(agent_image) => {
+            let nodes = rollback.nodes.keys().cloned().collect();
+            let node_op = rollback_node_op(upgrade, nodes, agent_image);
+            return Some(Action::Create(Box::new(node_op)));
+        }
+    };
+    end(rollback, phase, &why);
+    None
+}
+
+/// Why a node is skipped after the user has withdrawn the request.
+const STOPPED: &str = "An edit or a retry has stopped the rollback.";
+
+/// Gives this result to all nodes that have none.
+fn end(rollback: &mut RollbackStatus, phase: RollbackPhase, why: &str) {
+    for node in rollback.nodes.values_mut() {
+        if !node.phase.is_terminal() {
+            *node = RollbackNode {
+                phase,
+                message: Some(why.to_owned()),
+                last_updated: node.last_updated.take(),
+                ..RollbackNode::default()
+            };
+        }
+    }
+}
+
+/// Returns the request that brings an unfinished NodeOp in line with the upgrade's spec.
+fn update(upgrade: &NodeOpUpgrade, node_op: &NodeOp) -> Option<Action> {
+    if is_finished(node_op) || node_op.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+    let spec = updated_rollback_spec(&upgrade.spec, node_op.spec.clone());
+    Action::edit(node_op, &spec).or_else(|| {
+        let must_stop = !upgrade.spec.rollback_on_failure && can_stop(node_op);
+        must_stop.then(|| Action::stop(node_op))
+    })
+}
+
+/// Returns `true` if the NodeOp has not been told to stop, and may be.
+///
+/// A stopped NodeOp reboots no node. A node between its command and its reboot would keep running
+/// the image that has failed, and the next upgrade would make that image its previous one. So such
+/// a node gets its reboot first.
+fn can_stop(node_op: &NodeOp) -> bool {
+    let awaits_reboot = |entry: &NodeStatus| {
+        entry
+            .step
+            .is_some_and(|step| step.has_drained() && !step.has_finished_reboot())
+    };
+    !is_replaced(node_op)
+        && reported(node_op).is_none_or(|status| !status.node_statuses.values().any(awaits_reboot))
+}
+
+/// Stops and deletes the NodeOp before the upgrade restarts. Returns `None` once it is gone.
+pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
+    let upgrade = observed.upgrade;
+    let node_op = own_node_op(observed)?;
+    let stored = upgrade.status.clone().unwrap_or_default();
+    let mut rollback = stored.rollback.clone().unwrap_or_default();
+    mirror(&mut rollback, node_op);
+    if !is_running(node_op) {
+        end(&mut rollback, RollbackPhase::Skipped, STOPPED);
+        rollback.node_op_name = None;
+    }
+    let is_saved = stored.rollback.as_ref() == Some(&rollback);
+    let status = NodeOpUpgradeStatus {
+        phase: Some(UpgradePhase::Running),
+        ..status::with_rollback(stored, upgrade, rollback, Some(node_op), now)
+    };
+    let message = format!(
+        "The edit or retry takes effect when nodeop/{} has finished the rollback of its current \
+         node, and is deleted.",
+        node_op.name_any()
+    );
+    let status = waiting(upgrade, status, Reason::Replaced, &message, now);
+    let is_terminating = node_op.metadata.deletion_timestamp.is_some();
+    Some(if is_terminating {
+        Plan::update(status, Then::Poll(DELETION_POLL))
+    } else if is_running(node_op) {
+        // A pause has to reach the NodeOp, and so does its end.
+        let spec = updated_rollback_spec(&upgrade.spec, node_op.spec.clone());
+        match Action::edit(node_op, &spec)
+            .or_else(|| can_stop(node_op).then(|| Action::stop(node_op)))
+        {
+            Some(action) => act(observed, status, action, now),
+            None => Plan::report(status),
+        }
+    } else if is_saved {
+        act(observed, status, Action::delete(node_op), now)
+    } else {
+        Plan::update(status, Then::DecideAgain)
+    })
+}
+
+/// Copies the state of the NodeOp's nodes to the status.
+fn mirror(rollback: &mut RollbackStatus, node_op: &NodeOp) {
+    rollback.node_op_name = Some(node_op.name_any());
+    let Some(reported) = reported(node_op) else {
+        return;
+    };
+    for (name, node) in &mut rollback.nodes {
+        if let Some(entry) = reported.node_statuses.get(name) {
+            *node = to_rollback_node(entry);
+        } else if !is_finished(node_op) {
+            // A node without a slot loses its entry during a pause, for example.
+            *node = RollbackNode::default();
+        }
+    }
+    if is_finished(node_op) {
+        let why = if is_replaced(node_op) {
+            STOPPED
+        } else if conditions::is_true(&reported.conditions, types::FAILED) {
+            "The rollback of another node has failed."
+        } else {
+            "The Node no longer exists."
+        };
+        end(rollback, RollbackPhase::Skipped, why);
+    }
+}
+
+fn to_rollback_node(entry: &NodeStatus) -> RollbackNode {
+    let message = entry.message.as_deref();
+    let (phase, message) = match (entry.phase, entry.reason) {
+        (NodePhase::Pending, _) => (RollbackPhase::Pending, message),
+        (NodePhase::Preflight | NodePhase::Running, _) => (RollbackPhase::Running, message),
+        (NodePhase::Completed, Some(NodeReason::Skipped)) => (
+            RollbackPhase::Skipped,
+            message.map(|message| message.trim_start_matches("Skipped: ")),
+        ),
+        (NodePhase::Completed, _) => (RollbackPhase::RolledBack, message),
+        (NodePhase::Failed, Some(NodeReason::Replaced)) => (RollbackPhase::Skipped, Some(STOPPED)),
+        (NodePhase::Failed, _) => (RollbackPhase::Failed, message),
+    };
+    RollbackNode {
+        phase,
+        step: entry.step,
+        reason: entry.reason,
+        message: message.map(str::to_owned),
+        last_updated: entry.last_updated.clone(),
+    }
+}

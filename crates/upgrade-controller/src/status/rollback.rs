@@ -1,0 +1,242 @@
+//! Says in the status of a failed upgrade what has become of its failed nodes since: whether they
+//! have fallen back, or were rolled back. Pure.
+//!
+//! The messages of a failure end with advice, such as to roll the node back. That advice would be
+//! wrong now, so each message is built again from `failure` in the node's entry, which has only the
+//! cause.
+
+use api_types::conditions::{Reason, types};
+use api_types::nodeop::{
+    CordonOwner, FallbackPhase, NodeOp, NodeStatus, held_up_nodes, main_failure,
+};
+use api_types::nodeopupgrade::{
+    Deferral, NodeOpUpgrade, NodeOpUpgradeStatus, RollbackNode, RollbackPhase, RollbackStatus,
+    UpgradePhase,
+};
+use k8s_openapi::jiff::Timestamp;
+use operator_runtime::conditions;
+use operator_runtime::text::one_line;
+
+use super::{MAX_CONDITION_MESSAGE_BYTES, set};
+
+/// Maximum number of names in a list of nodes. The others are counted.
+const MAX_NAMES: usize = 3;
+const NEXT_STEP: &str = "Set spec.image to a working image.";
+
+/// Copies the fallbacks of failed nodes from the NodeOp, which follows them after it has finished.
+pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeOp) {
+    let reported = node_op
+        .status
+        .iter()
+        .flat_map(|status| &status.node_statuses);
+    for (name, current) in reported {
+        let Some(entry) = status.node_statuses.get_mut(name) else {
+            continue;
+        };
+        if entry.fallback.is_none() || entry.fallback == current.fallback {
+            continue;
+        }
+        entry.fallback.clone_from(&current.fallback);
+        let outdated = std::mem::replace(&mut entry.message, current.message.clone());
+        if let (Some(message), Some(outdated), Some(current)) =
+            (&mut status.message, outdated, &current.message)
+        {
+            *message = message.replace(&outdated, current);
+            for condition in &mut status.conditions {
+                condition.message = one_line(message, MAX_CONDITION_MESSAGE_BYTES);
+            }
+        }
+    }
+}
+
+/// Returns the status of a failed upgrade with this rollback, which `node_op` carries out.
+pub(crate) fn with_rollback(
+    mut status: NodeOpUpgradeStatus,
+    upgrade: &NodeOpUpgrade,
+    mut rollback: RollbackStatus,
+    node_op: Option<&NodeOp>,
+    now: Timestamp,
+) -> NodeOpUpgradeStatus {
+    for (name, node) in &rollback.nodes {
+        if let Some(entry) = status.node_statuses.get_mut(name) {
+            describe_node(name, entry, node);
+        }
+    }
+    let rolled_back: Vec<&String> = rollback.nodes_in(RollbackPhase::RolledBack).collect();
+    rollback.rolled_back = (!rolled_back.is_empty()).then(|| names(&rolled_back));
+    let cause = cause(&status);
+    let mut status = if rollback.is_finished() {
+        finished(status, upgrade, &rollback, &cause, now)
+    } else {
+        in_progress(status, upgrade, &rollback, node_op, &cause, now)
+    };
+    status.rollback = Some(rollback);
+    let attempt = status.history.first();
+    let rolled_back = attempt.map(|attempt| rolled_back_among(&status, &attempt.failed_nodes));
+    if let Some((attempt, rolled_back)) = status.history.first_mut().zip(rolled_back) {
+        attempt.rolled_back_nodes = rolled_back;
+    }
+    status
+}
+
+/// Returns those of the failed nodes that were rolled back.
+pub(super) fn rolled_back_among(status: &NodeOpUpgradeStatus, failed: &[String]) -> Vec<String> {
+    failed
+        .iter()
+        .filter(|name| status.is_rolled_back(name))
+        .cloned()
+        .collect()
+}
+
+fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &RollbackNode) {
+    let why = rollback.message.as_deref().unwrap_or_default();
+    let fallback = entry
+        .fallback
+        .as_ref()
+        .filter(|fallback| fallback.phase != FallbackPhase::Cancelled)
+        .map(|fallback| format!(" {}", fallback.describe(name)))
+        .unwrap_or_default();
+    let state = match rollback.phase {
+        RollbackPhase::Pending | RollbackPhase::Running => {
+            "The node is being rolled back.".to_owned()
+        }
+        RollbackPhase::RolledBack => {
+            entry
+                .cordon
+                .take_if(|owner| *owner != CordonOwner::Administrator);
+            format!("The node was rolled back to its previous image. {NEXT_STEP}")
+        }
+        RollbackPhase::Skipped => format!("The node was not rolled back. {why}{fallback}"),
+        RollbackPhase::Failed => format!("The rollback has failed too. {why}{fallback}"),
+    };
+    entry.message = Some(format!("{}. {state}", failure(entry)));
+}
+
+/// Returns the cause of a node's failure, without a full stop. Status compaction leaves only a
+/// reason.
+fn failure(entry: &NodeStatus) -> &str {
+    let failure = entry.failure.as_deref().or(entry.cause());
+    failure.unwrap_or_default().trim_end_matches('.')
+}
+
+/// Returns the sentences that say why the upgrade has failed.
+fn cause(status: &NodeOpUpgradeStatus) -> String {
+    let deferral = status
+        .accepted
+        .as_ref()
+        .and_then(|accepted| accepted.deferral);
+    let edit = if deferral == Some(Deferral::NodeFailed) {
+        " The last edit waits for a retry or a new image."
+    } else {
+        ""
+    };
+    match main_failure(&status.node_statuses) {
+        Some((name, entry)) => {
+            format!(
+                "The upgrade has failed on {name}: {}.{edit}",
+                failure(entry)
+            )
+        }
+        None => format!("The upgrade has failed.{edit}"),
+    }
+}
+
+fn in_progress(
+    mut status: NodeOpUpgradeStatus,
+    upgrade: &NodeOpUpgrade,
+    rollback: &RollbackStatus,
+    node_op: Option<&NodeOp>,
+    cause: &str,
+    now: Timestamp,
+) -> NodeOpUpgradeStatus {
+    let reported = node_op
+        .and_then(|node_op| node_op.status.clone())
+        .unwrap_or_default();
+    status.phase = Some(UpgradePhase::Running);
+    status.current = reported.current;
+    let nodes: Vec<&String> = rollback.nodes.keys().collect();
+    let detail = reported.message.map(|message| format!(" {message}"));
+    let message = format!(
+        "{cause} Rolling back {}.{}",
+        names(&nodes),
+        detail.unwrap_or_default()
+    );
+    // A pause or a problem keeps its own reason, which alerts rely on.
+    let wait = conditions::find(&reported.conditions, types::PROGRESSING)
+        .filter(|condition| condition.status != "True")
+        .and_then(Reason::from_condition);
+    if let Some(wait) = wait {
+        return set(status, upgrade, None, wait, &message, now);
+    }
+    let progressing = Some(types::PROGRESSING);
+    let mut status = set(
+        status,
+        upgrade,
+        progressing,
+        Reason::RollingBack,
+        &message,
+        now,
+    );
+    let problem = held_up_nodes(&reported.node_statuses)
+        .first()
+        .and_then(|(_, entry)| entry.reason)
+        .filter(|reason| reason.needs_attention());
+    for condition in &mut status.conditions {
+        if let Some(problem) = problem
+            && [types::READY, types::RECONCILING].contains(&&*condition.type_)
+        {
+            <&str>::from(problem).clone_into(&mut condition.reason);
+        }
+    }
+    status
+}
+
+fn finished(
+    mut status: NodeOpUpgradeStatus,
+    upgrade: &NodeOpUpgrade,
+    rollback: &RollbackStatus,
+    cause: &str,
+    now: Timestamp,
+) -> NodeOpUpgradeStatus {
+    status.phase = Some(UpgradePhase::Failed);
+    status.current = None;
+    let rolled_back = rollback
+        .rolled_back
+        .as_ref()
+        .map(|names| format!(" Rolled back to the previous image: {names}."))
+        .unwrap_or_default();
+    let problem = |phase| rollback.nodes.iter().find(|(_, node)| node.phase == phase);
+    let (reason, rest) = match problem(RollbackPhase::Failed).or(problem(RollbackPhase::Skipped)) {
+        None => (Reason::RolledBack, NEXT_STEP.to_owned()),
+        Some((name, node)) => {
+            let what = match node.phase {
+                RollbackPhase::Failed => format!("The rollback of {name} has failed too."),
+                _ => format!("The node {name} was not rolled back."),
+            };
+            let fallback = status
+                .node_statuses
+                .get(name)
+                .and_then(|entry| entry.fallback.as_ref())
+                .filter(|fallback| fallback.phase != FallbackPhase::Cancelled)
+                .map(|fallback| format!(" {}", fallback.describe(name)))
+                .unwrap_or_default();
+            let why = node.message.as_deref().unwrap_or_default();
+            (Reason::RollbackFailed, format!("{what} {why}{fallback}"))
+        }
+    };
+    let message = format!("{cause}{rolled_back} {rest}");
+    set(status, upgrade, Some(types::FAILED), reason, &message, now)
+}
+
+/// Returns the first few names, and how many more there are.
+fn names(nodes: &[&String]) -> String {
+    let shown: Vec<&str> = nodes
+        .iter()
+        .take(MAX_NAMES)
+        .map(|name| name.as_str())
+        .collect();
+    match nodes.len() - shown.len() {
+        0 => shown.join(", "),
+        more => format!("{}, and {more} more", shown.join(", ")),
+    }
+}
