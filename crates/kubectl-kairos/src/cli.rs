@@ -77,10 +77,13 @@ pub(crate) enum Command {
   # Resume an upgrade
   kubectl kairos resume kairos")]
     Resume(pause::PauseArguments),
-    /// Retry a finished operation on the nodes that did not succeed.
+    /// Retry a finished operation on the nodes that did not succeed, or build an OSArtifact again.
     #[command(after_help = "Examples:
   # Retry a failed upgrade
-  kubectl kairos retry kairos")]
+  kubectl kairos retry kairos
+
+  # Build again, and keep the image unless its base image or another input has changed
+  kubectl kairos retry osartifact/node-image")]
     Retry(retry::RetryArguments),
     /// Roll nodes back to the image that they ran before their last upgrade.
     #[command(after_help = "Examples:

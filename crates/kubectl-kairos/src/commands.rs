@@ -62,9 +62,6 @@ mod tests {
             .collect();
         let missing: Vec<&String> = needed.difference(&granted).collect();
         assert!(missing.is_empty(), "{missing:?}");
-        // A failed build advises `kubectl annotate`.
-        let annotate = expand(&rule(&("osartifacts.build.kairos.io", "patch")));
-        assert!(granted.contains(&annotate[0]));
     }
 
     /// Returns every pair of verb and resource of a rule.

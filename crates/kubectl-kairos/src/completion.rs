@@ -234,7 +234,7 @@ mod tests {
         for (line, expected) in [
             ("status ", Names::Objects(ObjectKind::ALL)),
             ("pause ", Names::Objects(ObjectKind::OPERATIONS)),
-            ("retry ", Names::Objects(ObjectKind::OPERATIONS)),
+            ("retry ", Names::Objects(ObjectKind::ALL)),
             ("download ", Names::Objects(&[ObjectKind::Artifact])),
             ("download my ", Names::Files),
             ("logs to-v2 ", Names::Logs),

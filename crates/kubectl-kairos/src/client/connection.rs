@@ -21,6 +21,7 @@ use crate::build::explain::{explain, is_missing_object, may_have_succeeded};
 use crate::build::rbac::Permissions;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
+use crate::state::object::ObjectKind;
 use crate::state::operation::Operation;
 
 /// Timeout of one request.
@@ -180,11 +181,23 @@ impl Connection {
 
     /// Applies a JSON merge patch to an operation.
     pub(crate) async fn patch(&self, operation: &Operation, patch: &Value) -> anyhow::Result<()> {
-        let api = self.dynamic(&operation.kind.api_resource());
+        let kind = ObjectKind::Operation(operation.kind);
+        self.patch_by_name(kind, operation.name(), patch).await
+    }
+
+    /// Like [`Self::patch`], for an object of any kind.
+    pub(crate) async fn patch_by_name(
+        &self,
+        kind: ObjectKind,
+        name: &str,
+        patch: &Value,
+    ) -> anyhow::Result<()> {
+        let api = self.dynamic(&kind.api_resource());
         let parameters = PatchParams::apply(PATCH_MANAGER);
         let patch = Patch::Merge(patch);
-        let call = api.patch(operation.name(), &parameters, &patch);
-        self.call(format!("patch {operation}"), call).await?;
+        let call = api.patch(name, &parameters, &patch);
+        self.call(format!("patch {}/{name}", kind.resource()), call)
+            .await?;
         Ok(())
     }
 

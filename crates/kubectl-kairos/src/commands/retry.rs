@@ -1,6 +1,9 @@
 //! `kubectl kairos retry OPERATION`: retries a finished operation on the nodes that did not
-//! succeed.
+//! succeed. The module `artifact` does the same for a build.
 
+mod artifact;
+
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
@@ -17,6 +20,7 @@ use crate::client::{find, upgrades};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal;
 use crate::state::gitops;
+use crate::state::object::{Object, ObjectKind};
 use crate::state::operation::{Kind, Operation};
 
 /// RBAC permissions of the command.
@@ -25,15 +29,20 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     rules: &[
         ("nodeops.operator.kairos.io", "get create"),
         ("nodeopupgrades.operator.kairos.io", "get list patch"),
+        ("osartifacts.build.kairos.io", "get patch"),
     ],
 };
 
 /// Arguments of `retry`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RetryArguments {
-    /// A NodeOpUpgrade or NodeOp, as NAME or KIND/NAME. Defaults to the only upgrade.
+    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Defaults to the only upgrade.
     #[arg(value_name = "NAME")]
-    operation: Option<String>,
+    object: Option<String>,
+    /// For the scheduled build of an OSArtifact: build a new image if this file, such as a list of
+    /// outdated packages, is not empty, or if an exporter has failed.
+    #[arg(long, value_name = "FILE", requires = "object")]
+    rebuild_if: Option<PathBuf>,
 }
 
 /// Fails if there is nothing to retry.
@@ -116,14 +125,25 @@ fn node_op(previous: &Operation) -> anyhow::Result<Value> {
     Ok(manifest::<NodeOp>(fields))
 }
 
-/// Retries the operation.
+/// Retries the operation or the build.
 pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &RetryArguments,
 ) -> anyhow::Result<ExitCode> {
     let (connection, name) =
-        upgrades::named_or_only(flags, PERMISSIONS, arguments.operation.as_deref()).await?;
-    let operation = find::operation(&connection, &name).await?;
+        upgrades::named_or_only(flags, PERMISSIONS, arguments.object.as_deref()).await?;
+    let rebuild_if = arguments.rebuild_if.as_deref();
+    let kinds = match rebuild_if {
+        Some(_) => &[ObjectKind::Artifact],
+        None => ObjectKind::ALL,
+    };
+    let operation = match find::object(&connection, &name, kinds).await? {
+        Object::Operation(operation) => *operation,
+        Object::Artifact(artifact) => {
+            artifact::run(&connection, &artifact, rebuild_if).await?;
+            return Ok(ExitCode::SUCCESS);
+        }
+    };
     check(&operation)?;
     let name = match operation.kind {
         Kind::Upgrade => {

@@ -72,6 +72,15 @@ impl Artifact {
         self.phase() == Some(ArtifactPhase::Error)
     }
 
+    /// Returns `true` if the files are built, but an exporter has failed.
+    pub(crate) fn has_failed_exporter(&self) -> bool {
+        self.reason() == Some(BuildReason::ExportFailed)
+    }
+
+    pub(crate) fn has_invalid_spec(&self) -> bool {
+        self.reason() == Some(BuildReason::InvalidSpec)
+    }
+
     /// Returns the reason why the build is blocked until an administrator intervenes.
     pub(crate) fn blocker(&self) -> Option<&str> {
         let is_blocked = matches!(
