@@ -13,14 +13,16 @@ mod manifests;
 mod outputs;
 mod plugin;
 mod published;
-mod recipe;
 mod servers;
 mod serving;
 mod site;
+mod thin_image;
 mod trusted_boot;
 mod upgrade;
 mod web_ui;
+mod weekly;
 
+use e2e::nodes::{PassiveImage, lock_passive_image};
 use site::Load::{FewBuilds, ManyBuilds};
 use site::{own, shared};
 
@@ -162,17 +164,22 @@ fn build_restarts_after_eviction_and_reboot() {
     });
 }
 
+/// Both parts reboot the node, and share its cluster.
 #[test]
-fn dockerfile_edit_reaches_node() {
+fn dockerfile_edit_and_weekly_rebuild_reach_node() {
     own(async |site| {
+        upgrade::start_controllers(&site.cluster, &site.nodes).await;
+        let lock = tokio::task::spawn_blocking(|| lock_passive_image(PassiveImage::Absent));
+        let _lock = lock.await.unwrap().unwrap();
         upgrade::dockerfile_edit_reaches_node(&site.cluster, &site.fixture, &site.nodes).await;
+        Box::pin(weekly::only_changed_and_tested_image_is_rolled_out(site)).await;
     });
 }
 
 #[test]
 fn thin_image_edit_skips_conversion() {
     shared(FewBuilds, async |site| {
-        recipe::thin_image_edit_skips_conversion(&site.fixture).await;
+        thin_image::thin_image_edit_skips_conversion(&site.fixture).await;
     });
 }
 

@@ -17,7 +17,7 @@ use super::servers::PUSHED;
 
 const NAME: &str = "site";
 /// Timeout for a build and an upgrade.
-const TIMEOUT: Duration = Duration::from_mins(15);
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(15);
 
 /// Returns a release file with this version.
 pub(crate) fn release(version: &str) -> String {
@@ -45,13 +45,8 @@ pub(crate) async fn dockerfile_edit_reaches_node(
     }]}}});
     let spec = json!({"image": pushed_image(NAME, &dockerfile("old")), "exporters": [exporter]});
     fixture.create(NAME, spec).await;
-    start_controllers(cluster, nodes).await;
     let old = fixture.end_ready(NAME).await.image;
 
-    let lock = tokio::task::spawn_blocking(|| {
-        e2e::nodes::lock_passive_image(e2e::nodes::PassiveImage::Absent)
-    });
-    let _lock = lock.await.unwrap().unwrap();
     let edit = json!({"spec": {"image": {"ociSpec": {"inline": dockerfile("new")}}}});
     objects::patch(&fixture.artifacts(), NAME, edit).await;
     let args = ["upgrade", "osartifact/site"];
@@ -84,7 +79,7 @@ pub(crate) async fn let_node_pull_pushed_images(fixture: &Fixture) {
 }
 
 /// Starts the controllers that upgrade nodes. They stop with the cluster.
-async fn start_controllers(cluster: &Cluster, nodes: &RealNodes) {
+pub(crate) async fn start_controllers(cluster: &Cluster, nodes: &RealNodes) {
     let names = ["nodeop-controller", "upgrade-controller"];
     operator::install_controllers(cluster, &names)
         .await

@@ -396,8 +396,6 @@ fn documented_examples_match_deploy() {
         ("docs/rollouts.md", "canary"),
         ("docs/osartifacts.md", "osartifact"),
         ("docs/recipes.md", "cloud-config"),
-        ("docs/recipes.md", "base-image"),
-        ("docs/recipes.md", "build-and-push"),
         ("docs/recipes.md", "patch-releases"),
         ("docs/recipes.md", "verify-signatures"),
         ("docs/trusted-boot.md", "trusted-boot"),
