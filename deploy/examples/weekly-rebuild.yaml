@@ -34,6 +34,7 @@ metadata: {name: kairos, namespace: default}
 spec:
   image: registry.example.com/kairos/ubuntu:stable  # the CronJob adds the digest
   paused: true                                      # until the first build has succeeded
+  rollbackOnFailure: true
   maintenanceWindows:
   - schedule: "0 2 * * 0"  # every Sunday at 02:00
     timeZone: Europe/Berlin
