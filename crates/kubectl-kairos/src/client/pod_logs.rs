@@ -69,7 +69,14 @@ pub(crate) async fn sources(
     match object {
         Object::Operation(operation) => {
             let mut sources = operation_sources(connection, operation).await?;
-            sources.extend(recovery_stage_sources(connection, operation).await?);
+            let status = &operation.status;
+            let recovery = status.recovery.as_ref().map(|stage| &stage.node_op_name);
+            let rollback = status.rollback.as_ref().map(|stage| &stage.node_op_name);
+            for (stage, node_op) in [("recovery", recovery), ("rollback", rollback)] {
+                if let Some(Some(node_op)) = node_op {
+                    sources.extend(stage_sources(connection, node_op, stage).await?);
+                }
+            }
             Ok(sources)
         }
         Object::Artifact(artifact) => Ok(artifact_sources(artifact)),
@@ -117,22 +124,19 @@ pub(crate) async fn is_command_missing(connection: &Connection, node_op: &str) -
         .any(|end| end.exit_code == 127 || end.reason.as_deref() == Some("StartError"))
 }
 
-/// Returns the logs of the second NodeOp of an upgrade, which writes the recovery systems.
-async fn recovery_stage_sources(
+/// Returns the logs of a further NodeOp of an upgrade, whose prefixes name this stage.
+async fn stage_sources(
     connection: &Connection,
-    upgrade: &Operation,
+    name: &str,
+    stage: &str,
 ) -> anyhow::Result<Vec<Source>> {
-    let recovery = upgrade.status.recovery.as_ref();
-    let Some(name) = recovery.and_then(|recovery| recovery.node_op_name.as_ref()) else {
-        return Ok(Vec::new());
-    };
     let kind = ObjectKind::Operation(Kind::NodeOp);
     let Some(node_op) = find::by_kind(connection, kind, name).await? else {
         return Ok(Vec::new());
     };
     let mut sources = operation_sources(connection, &node_op.into_operation()?).await?;
     for source in &mut sources {
-        source.prefix.push_str(" (recovery)");
+        source.prefix = format!("{} ({stage})", source.prefix);
     }
     Ok(sources)
 }

@@ -93,6 +93,10 @@ pub(crate) struct UpgradeArguments {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     recovery: Option<bool>,
+    /// If the upgrade fails, roll the failed nodes back to their previous image.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    rollback_on_failure: Option<bool>,
     /// Also upgrade matching nodes that join later, for as long as the upgrade exists.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
@@ -169,6 +173,7 @@ fn requested_fields(arguments: &UpgradeArguments) -> anyhow::Result<Value> {
         "nodeSelector": arguments.rollout.selector.as_deref().map(selector::parse).transpose()?,
         "concurrency": arguments.rollout.concurrency(),
         "stopOnFailure": arguments.rollout.stop_on_failure,
+        "rollbackOnFailure": arguments.rollback_on_failure,
         "upgradeRecovery": arguments.recovery,
         "includeNewNodes": arguments.include_new_nodes,
         "force": arguments.force.then_some(true),

@@ -70,6 +70,9 @@ pub(crate) fn changes(
         let new = node_warnings(node).filter(|warning| !known.contains(warning));
         lines.extend(new.map(|warning| format!("{name}: warning: {warning}")));
     }
+    if !only_problems && !after.is_superseded() {
+        lines.extend(rollback_steps(before, after));
+    }
     if !only_problems
         && before.is_some_and(|before| finished_nodes(before) != finished_nodes(after))
     {
@@ -93,6 +96,35 @@ pub(crate) fn changes(
         lines.extend(wait.map(str::to_owned));
     }
     lines
+}
+
+/// Returns a line for each node whose rollback has entered a step, or waits for something new. The
+/// result of a rollback is part of the node's own message.
+fn rollback_steps(before: Option<&Operation>, after: &Operation) -> Vec<String> {
+    let lines = |operation: &Operation| -> Vec<String> {
+        operation
+            .status
+            .rollback
+            .iter()
+            .flat_map(|rollback| &rollback.nodes)
+            .filter_map(|(name, node)| {
+                let step = node.step?.name();
+                // Routine messages, such as the Pods of a drain, would repeat the step many times.
+                let is_routine = matches!(
+                    node.reason,
+                    None | Some(NodeReason::Draining | NodeReason::Checking)
+                );
+                Some(match &node.message {
+                    Some(message) if !is_routine => format!("{name}: rollback: {step}: {message}"),
+                    _ => format!("{name}: rollback: {step}"),
+                })
+            })
+            .collect()
+    };
+    let known = before.map(lines).unwrap_or_default();
+    let mut current = lines(after);
+    current.retain(|line| !known.contains(line));
+    current
 }
 
 /// Returns the state of a node in one word, and its message for a log.
@@ -163,6 +195,32 @@ mod tests {
         let mut operation = operation("Running", &nodes);
         operation.status.start_time = Some(Time(at(0)));
         operation
+    }
+
+    #[test]
+    fn rollback_is_logged_step_by_step() {
+        let with_rollback = |node: serde_json::Value| {
+            let mut upgrade = running_operation();
+            let rollback = serde_json::json!({"nodes": {"worker-2": node}});
+            upgrade.status.rollback = serde_json::from_value(rollback).unwrap();
+            upgrade
+        };
+        let draining = with_rollback(serde_json::json!({"phase": "Running", "step": "Draining"}));
+        let blocked = with_rollback(serde_json::json!({"phase": "Running", "step": "Draining",
+            "reason": "DrainBlocked", "message": "A PDB denies it."}));
+        let log = |before: &Operation, after| {
+            plain(&changes(Some(before), after, Verbosity::Steps, at(0)))
+        };
+        assert_eq!(
+            log(&running_operation(), &draining),
+            "nodeop/op: Rolling back\nworker-2: rollback: Draining"
+        );
+        assert_eq!(log(&draining, &draining), "");
+        assert_eq!(
+            log(&draining, &blocked),
+            "worker-2: rollback: Draining: A PDB denies it."
+        );
+        assert!(!blocked.is_finished());
     }
 
     #[test]

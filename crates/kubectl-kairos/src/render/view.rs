@@ -294,6 +294,9 @@ fn header(
 ) -> Vec<String> {
     let mut headline = vec![format!("{operation}: {}", operation.phase_label())];
     headline.extend(recovery.map(|_| "recovery stage".to_owned()));
+    if operation.is_rolling_back() {
+        headline.extend(operation.status.current.clone());
+    }
     let stage = recovery.unwrap_or(operation);
     headline.extend(stage.totals());
     let unfinished = stage.unfinished_nodes();

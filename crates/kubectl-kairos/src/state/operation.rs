@@ -9,7 +9,9 @@ use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
     NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, main_failure,
 };
-use api_types::nodeopupgrade::{Deferral, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
+use api_types::nodeopupgrade::{
+    Deferral, NodeOpUpgrade, NodeOpUpgradeStatus, RollbackPhase, UpgradePhase,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ApiResource;
@@ -175,6 +177,22 @@ impl Operation {
         Some(stage)
     }
 
+    /// Returns the names of the nodes whose rollback has this phase.
+    pub(crate) fn rollback_nodes(&self, phase: RollbackPhase) -> Vec<&str> {
+        self.status
+            .rollback
+            .iter()
+            .flat_map(|rollback| rollback.nodes_in(phase))
+            .map(String::as_str)
+            .collect()
+    }
+
+    /// Returns `true` if the upgrade has failed, and its failed nodes are being rolled back.
+    pub(crate) fn is_rolling_back(&self) -> bool {
+        let rollback = self.status.rollback.as_ref();
+        rollback.is_some_and(|rollback| !rollback.is_finished())
+    }
+
     /// Returns the next step after a failure. `retry` is the command that retries the operation.
     /// Returns the status message instead if no node has failed, an edit is held back, or later
     /// upgrades have repaired the nodes.
@@ -192,7 +210,9 @@ impl Operation {
         }
         // If a retry cannot help, give no advice: the node's message names the edit that can.
         let failure = main_failure(&self.status.node_statuses);
-        let is_retryable = failure.is_none_or(|(_, node)| node.is_retryable());
+        // After a rollback or a fallback, a retry would install the same image again.
+        let is_retryable = self.status.rollback.is_none()
+            && failure.is_none_or(|(_, node)| node.is_retryable() && !node.has_fallen_back());
         is_retryable.then(|| format!("Once the cause is fixed, run {retry}."))
     }
 
@@ -243,7 +263,15 @@ impl Operation {
             plural(counts.total, "node")
         );
         let failed = (counts.failed > 0).then(|| format!("{} failed", counts.failed));
-        [done].into_iter().chain(failed).collect()
+        let rolled_back = match self.rollback_nodes(RollbackPhase::RolledBack).len() {
+            0 => None,
+            count => Some(format!("{count} rolled back")),
+        };
+        [done]
+            .into_iter()
+            .chain(failed)
+            .chain(rolled_back)
+            .collect()
     }
 
     /// Returns the time since the start of this attempt.
@@ -265,20 +293,22 @@ impl Operation {
         };
         let counts = self.counts();
         let remaining = pace.seconds_left(counts.pending + counts.running);
-        if remaining > 0 && !self.is_finished() && self.wait_message().is_none() {
+        let continues = !self.is_finished() && !self.is_rolling_back();
+        if remaining > 0 && continues && self.wait_message().is_none() {
             parts.push(format!("about {} left", duration(remaining)));
         }
         parts.push(format!("{} per node", duration(pace.seconds_per_node())));
         parts
     }
 
-    /// Returns the phase in one word.
+    /// Returns the phase in a word or two.
     pub(crate) fn phase_label(&self) -> String {
         let (severity, word) = match self.phase() {
             None => (Severity::Warning, "New"),
             Some(UpgradePhase::Failed) => (Severity::Error, "Failed"),
             Some(UpgradePhase::Completed) => (Severity::Success, "Completed"),
             Some(_) if self.spec["paused"] == true => (Severity::Warning, "Paused"),
+            Some(_) if self.is_rolling_back() => (Severity::Warning, "Rolling back"),
             Some(UpgradePhase::Initializing) => (Severity::Active, "Initializing"),
             Some(UpgradePhase::Pending) => (Severity::Active, "Pending"),
             Some(UpgradePhase::Running) => (Severity::Active, "Running"),

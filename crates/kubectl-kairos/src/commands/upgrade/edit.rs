@@ -157,6 +157,10 @@ mod tests {
             ("v:2 --force --allow NoFips", "image: v:1 -> v:2"),
             ("v:1 --all", "nodeSelector: a=b,c=d -> all nodes"),
             ("v:1 -l !e", "nodeSelector: a=b,c=d -> !e"),
+            (
+                "v:1 --rollback-on-failure",
+                "rollbackOnFailure: not set -> true",
+            ),
             ("v:1 --recovery=false", "upgradeRecovery: true -> false"),
             ("v:1 --stop-on-failure", stop),
         ] {
