@@ -32,6 +32,13 @@ spec:
       object.spec.?env.orValue([]).map(item, item.?valueFrom.?secretKeyRef.?name.orValue('')) +
       object.spec.?envFrom.orValue([]).map(item, item.?secretRef.?name.orValue('')) +
       object.spec.?volumes.orValue([]).map(item, item.?secret.?secretName.orValue(''))
+  # The NodeOp of rollbackOnFailure runs the node agent from the operator's own image.
+  - name: isAutomaticRollback
+    expression: >-
+      request.userInfo.username == 'system:serviceaccount:kairos-operator:upgrade-controller' &&
+      object.spec.?advanced.?agentImage.hasValue() &&
+      variables.images.all(image, image == '' || image == object.spec.advanced.agentImage) &&
+      size(object.spec.command) >= 2 && object.spec.command[0] == '/node-agent' && object.spec.command[1] == 'rollback'
   validations:
   - expression: variables.secrets.all(name, name == '' || name.startsWith('nodeop-'))
     message: use only Secrets whose names start with nodeop-
@@ -39,7 +46,7 @@ spec:
     message: create operations on nodes in the namespace kairos-operations
   - expression: object.spec.?image.hasValue()
     message: name the image in spec.image
-  - expression: variables.images.all(image, image == '' || image.startsWith(variables.registry))
+  - expression: variables.images.all(image, image == '' || image.startsWith(variables.registry)) || variables.isAutomaticRollback
     messageExpression: "'use images of ' + variables.registry"
   # The upgrade-controller names the operator's own image, which may be in another registry.
   - expression: >-

@@ -21,6 +21,22 @@ groups:
         The upgrade {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }} has
         failed{{ with $labels.node }} on {{ . }}{{ end }} with the reason {{ $labels.reason }}. Its status says what to do.
       runbook_url: docs/runbooks/upgrade.md#kairosupgradefailed
+  # The second term is a rollback whose NodeOp the API server rejects.
+  - alert: KairosRollbackFailed
+    expr: >-
+      max by (cluster, resource_namespace, name) (
+        last_over_time(kairos_upgrade_info{state="Failed", reason="RollbackFailed"}[5m])
+        or last_over_time(kairos_upgrade_info{reason="NodeOpRejected"}[5m])
+        and on (cluster, resource_namespace, name) last_over_time(kairos_upgrade_node_rollback_info{state="RollingBack"}[5m])
+      )
+    labels:
+      severity: warning
+    annotations:
+      summary: A failed node was not rolled back
+      description: >-
+        The upgrade {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }} has
+        failed, and its rollback was skipped, was rejected or has failed too. Its status has both causes.
+      runbook_url: docs/runbooks/upgrade.md#kairosrollbackfailed
   - alert: KairosUpgradeStalled
     expr: time() - max by (cluster, resource_namespace, name) (kairos_upgrade_last_progress_timestamp_seconds) > 2700
     for: 5m

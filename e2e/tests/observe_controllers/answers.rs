@@ -28,6 +28,8 @@ const ANSWERS: &[(&str, &str, &str, &[&str])] = &[
     ]),
     ("upgrade", "Nodes in progress", "Upgrade|Node|Step", &["running|worker-3|Rebooting"]),
     ("upgrade", "Failed nodes", "Upgrade|Node|Reason", &["failed|worker-2|FellBack"]),
+    ("upgrade", "Rollbacks and fallbacks", "Upgrade|Node|State|Failed because",
+        &["failed|worker-2|FellBack|FellBack"]),
     ("upgrade", "Nodes done", "Value", &["1"]),
     ("upgrade", "Nodes pending", "Value", &["1"]),
     ("nodeop", "NodeOps", "NodeOp|Of upgrade|State", &[

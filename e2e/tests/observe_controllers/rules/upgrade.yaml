@@ -39,6 +39,41 @@ tests:
   - {eval_time: 33m, alertname: KairosUpgradeFailed, exp_alerts: *upgrade-failed}
   - {eval_time: 10h, alertname: KairosUpgradeFailed, exp_alerts: *upgrade-failed}
   - {eval_time: 11h, alertname: KairosUpgradeFailed}
+- name: a rollback alerts if it fails or is rejected, but not if it succeeds, and neither does another rejection
+  interval: 1m
+  input_series:
+  - series: 'kairos_upgrade_info{cluster="site",resource_namespace="default",name="failed",reason="RollbackFailed",state="Failed"}'
+    values: '_x10 1x20 stale'
+  - series: 'kairos_upgrade_info{cluster="site",resource_namespace="default",name="rejected",reason="NodeOpRejected",state="Blocked"}'
+    values: '_x10 1x20 stale'
+  - series: 'kairos_upgrade_node_rollback_info{cluster="site",resource_namespace="default",name="rejected",node="a",state="RollingBack"}'
+    values: '1x60'
+  - series: 'kairos_upgrade_info{cluster="site",resource_namespace="default",name="done",reason="FellBack",state="Failed"}'
+    values: '1x60'
+  - series: 'kairos_upgrade_node_rollback_info{cluster="site",resource_namespace="default",name="done",node="a",state="RolledBack"}'
+    values: '1x60'
+  - series: 'kairos_upgrade_info{cluster="site",resource_namespace="default",name="new",reason="NodeOpRejected",state="Blocked"}'
+    values: '1x60'
+  alert_rule_test:
+  - {eval_time: 9m, alertname: KairosRollbackFailed}
+  - eval_time: 11m
+    alertname: KairosRollbackFailed
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: failed}
+      exp_annotations:
+        summary: A failed node was not rolled back
+        description: >-
+          The upgrade default/failed of site has failed, and its rollback was skipped, was rejected or has failed too.
+          Its status has both causes.
+        runbook_url: docs/runbooks/upgrade.md#kairosrollbackfailed
+    - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: rejected}
+      exp_annotations:
+        summary: A failed node was not rolled back
+        description: >-
+          The upgrade default/rejected of site has failed, and its rollback was skipped, was rejected or has failed too.
+          Its status has both causes.
+        runbook_url: docs/runbooks/upgrade.md#kairosrollbackfailed
+  - {eval_time: 40m, alertname: KairosRollbackFailed}
 - name: one upgrade makes no progress for 100 minutes, and one makes progress
   interval: 1m
   input_series:
