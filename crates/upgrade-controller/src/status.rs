@@ -302,6 +302,10 @@ fn add_history_entry(status: &mut NodeOpUpgradeStatus, image: String, digest: Op
         Some(failed) if failed.reason == Reason::Replaced => UpgradeResult::Replaced,
         Some(_) => UpgradeResult::Failed,
     };
+    // A dozen pushes before a maintenance window must not displace the image that the nodes run.
+    if result == UpgradeResult::Replaced && !status.has_started_node() {
+        return;
+    }
     let failed_nodes: Vec<String> = nodes
         .iter()
         .filter(|(_, phase, reason)| {

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{NodeOpUpgradeSpec, RollbackPhase, RollbackStatus};
 use crate::nodeop::{
-    NodeCounts, NodePhase, NodeReason, NodeState, NodeStatus, Phase, ResolvedImage,
+    NodeCounts, NodePhase, NodeReason, NodeState, NodeStatus, Phase, ResolvedImage, digest_in,
 };
 use crate::rollout::{Preview, RolloutStatus};
 
@@ -122,15 +122,35 @@ impl NodeOpUpgradeStatus {
     }
 
     /// Returns `true` if the history shows this image as completed, so that an edit may return to
-    /// it although it is older.
+    /// it although it is older. An image with a digest is compared by that digest, because the
+    /// upgrade may have named it by its tag alone.
     pub fn has_completed_with(&self, image: &str) -> bool {
-        self.history.iter().any(|entry| {
-            entry.image == image
-                && matches!(
-                    entry.result,
-                    UpgradeResult::Installed | UpgradeResult::NothingToDo
-                )
-        })
+        self.history
+            .iter()
+            .filter(|entry| entry.is_completed())
+            .any(|entry| match digest_in(image) {
+                Some(digest) => entry.image_digest() == Some(digest),
+                None => entry.image == image,
+            })
+    }
+
+    /// Returns `true` if a node is past its preflight, and was not skipped.
+    pub fn has_started_node(&self) -> bool {
+        let recovery = self
+            .recovery
+            .iter()
+            .flat_map(|recovery| recovery.nodes.values())
+            .map(|node| (node.phase, node.reason));
+        self.node_statuses
+            .values()
+            .filter(|node| node.state != Some(NodeState::NotStarted))
+            .map(|node| (node.phase, node.reason))
+            .chain(recovery)
+            .any(|(phase, reason)| match phase {
+                NodePhase::Pending | NodePhase::Preflight => false,
+                NodePhase::Completed => reason != Some(NodeReason::Skipped),
+                NodePhase::Running | NodePhase::Failed => true,
+            })
     }
 
     /// Returns the resolved image once a node has succeeded with its digest, so that a retry gives
@@ -216,6 +236,21 @@ pub struct HistoryEntry {
     /// The nodes in failedNodes that were rolled back to their previous image.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rolled_back_nodes: Vec<String>,
+}
+
+impl HistoryEntry {
+    /// Returns `true` if every selected node was upgraded or skipped.
+    pub fn is_completed(&self) -> bool {
+        matches!(
+            self.result,
+            UpgradeResult::Installed | UpgradeResult::NothingToDo
+        )
+    }
+
+    /// Returns the digest that the image names, or else the one to which it was resolved.
+    pub fn image_digest(&self) -> Option<&str> {
+        digest_in(&self.image).or(self.digest.as_deref())
+    }
 }
 
 /// The result of the upgrade to an image.
@@ -356,6 +391,25 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn completed_image_is_recognized_by_digest() {
+        let history = json!({"history": [
+            {"image": "os:stable@sha256:bad", "result": "Failed"},
+            {"image": "os:stable", "digest": "sha256:good", "result": "NothingToDo"},
+        ]});
+        let status: NodeOpUpgradeStatus = serde_json::from_value(history).unwrap();
+        for (image, expected) in [
+            ("os:stable@sha256:good", true),
+            ("mirror/os@sha256:good", true),
+            ("os:stable", true),
+            ("os:stable@sha256:bad", false),
+            ("os:stable@sha256:other", false),
+            ("os:other", false),
+        ] {
+            assert_eq!(status.has_completed_with(image), expected, "{image}");
+        }
+    }
 
     #[test]
     fn accepted_spec_serializes_as_one_line() {

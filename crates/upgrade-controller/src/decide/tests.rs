@@ -445,6 +445,23 @@ fn history_keeps_last_ten_images() {
     assert_eq!(history[2].result, UpgradeResult::Installed);
 }
 
+#[test]
+fn history_omits_images_that_no_node_started() {
+    let mut fixture = Fixture::with_status("image: v0", COMPLETED, "a: {phase: Completed}");
+    fixture.reconcile();
+    for version in 1..=12 {
+        fixture.edit(&format!("image: v{version}"));
+        fixture.reconcile();
+        fixture.report(
+            REPLACED,
+            "a: {phase: Failed, reason: Replaced, state: NotStarted}",
+        );
+        fixture.reconcile();
+    }
+    assert_eq!(fixture.status().history.len(), 1);
+    assert!(fixture.status().has_completed_with("v0"));
+}
+
 /// Without this, Flux would keep reporting a validation error after the spec was corrected.
 #[test]
 fn stale_report_does_not_advance_observed_generation() {
