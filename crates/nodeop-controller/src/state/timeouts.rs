@@ -433,6 +433,7 @@ impl Timeouts<'_> {
     pub(crate) fn record(&self, entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
         let step_before = entry.step;
         entry::apply(entry, outcome, now);
+        entry::describe_agent_task(entry, self.spec);
         if is_finished(entry) {
             return;
         }

@@ -50,6 +50,30 @@ impl Case {
     }
 }
 
+#[test]
+fn message_says_what_node_agent_does() {
+    use api_types::agent::{Step, UpgradeOptions};
+    use api_types::rollback::RollbackScope;
+    for (command, expected) in [
+        (
+            UpgradeOptions::default().command(Step::Apply, &[]),
+            "Writing the image",
+        ),
+        (
+            RollbackScope::AnyImage.command(Step::Apply),
+            "Selecting the previous image",
+        ),
+        (
+            vec!["apt".to_owned(), "upgrade".to_owned()],
+            "Waiting for the command",
+        ),
+    ] {
+        let case = Case::new(&json!({"command": command}));
+        let entry = case.entry(NodeStep::Running, &StepOutcome::InProgress);
+        assert!(entry.message.unwrap().starts_with(expected), "{expected}");
+    }
+}
+
 /// Parses a cell of one of the tables below.
 fn cell<T: DeserializeOwned>(text: &str) -> Option<T> {
     (text != "-").then(|| parse(&json!(text)))
