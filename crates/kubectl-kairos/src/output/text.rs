@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 
-use console::{Alignment, Style, measure_text_width, pad_str, strip_ansi_codes, truncate_str};
+use console::{Alignment, AnsiCodeIterator, Style, measure_text_width, pad_str, strip_ansi_codes};
 
 /// Severity of a state. Determines its color and rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +41,8 @@ pub(crate) fn one_line(message: &str) -> String {
 
 /// Text between two columns of a table.
 const GAP: &str = "   ";
+/// The code that ends a color.
+const RESET: &str = "\u{1b}[0m";
 /// Text of an empty cell.
 const EMPTY_CELL: &str = "-";
 
@@ -54,7 +56,7 @@ const OVERFLOW_INDENT: usize = 2;
 pub(crate) struct Wrap {
     /// Terminal cells per line.
     pub width: usize,
-    /// Longer text is cut off with an ellipsis.
+    /// Longer text is cut off after a word, with an ellipsis.
     pub max_lines: Option<usize>,
 }
 
@@ -72,13 +74,36 @@ impl Wrap {
             if measure_text_width(&longer) <= self.width {
                 *line = longer;
             } else if is_last_line {
-                *line = truncate_str(&longer, self.width, "…").into_owned();
+                while measure_text_width(line) + " …".chars().count() > self.width
+                    && let Some(space) = line.rfind(' ')
+                {
+                    line.truncate(space);
+                }
+                line.push_str(" …");
                 break;
             } else {
                 lines.push(word);
             }
         }
+        color_each_line(&mut lines);
         lines
+    }
+}
+
+/// Ends a color with each line, and starts it again in the next. Otherwise, it would run into the
+/// other cells of a table, or into all later lines if its end is cut off.
+fn color_each_line(lines: &mut [String]) {
+    let mut color = None::<String>;
+    for line in lines {
+        line.insert_str(0, color.as_deref().unwrap_or_default());
+        color = AnsiCodeIterator::new(line)
+            .filter_map(|(part, is_code)| is_code.then_some(part))
+            .last()
+            .filter(|code| *code != RESET)
+            .map(str::to_owned);
+        if color.is_some() {
+            line.push_str(RESET);
+        }
     }
 }
 
@@ -213,6 +238,18 @@ mod tests {
             Some(wrap),
         );
         assert_eq!(lines[1..], ["my.iso".to_owned(), format!("  {checksum}")]);
+    }
+
+    #[test]
+    fn cut_text_ends_with_word_and_color() {
+        let wrap = Wrap {
+            width: 16,
+            max_lines: Some(2),
+        };
+        let warning =
+            Severity::Warning.paint("The node boots an unverified one at its next reboot.");
+        let expected = ["The node boots", "an unverified …"].map(|l| Severity::Warning.paint(l));
+        assert_eq!(wrap.lines(&warning), expected);
     }
 
     #[test]
