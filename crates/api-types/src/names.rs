@@ -98,6 +98,14 @@ pub const ANNOTATION_DO_NOT_DISRUPT: &str = "operator.kairos.io/do-not-disrupt";
 /// try again.
 pub const ANNOTATION_RETRY_NODES: &str = "operator.kairos.io/retry";
 
+/// Annotation on a NodeOpUpgrade: what `kubectl kairos upgrade --latest` remembers between its
+/// runs, as JSON.
+pub const ANNOTATION_AUTO_UPDATE: &str = "operator.kairos.io/auto-update";
+
+/// Annotation on a NodeOp that `kubectl kairos retry` has created: the UID of the NodeOp that it
+/// retries.
+pub const ANNOTATION_RETRY_OF: &str = "operator.kairos.io/retry-of";
+
 /// Annotation on a NodeOp, with [`VALUE_TRUE`]: a new NodeOp of the same name will take its place.
 /// It starts no further node, permits no reboot, finishes as soon as it can, and leaves its cordons
 /// for the new NodeOp.

@@ -36,7 +36,8 @@ const MAX_STREAMS: usize = 50;
 /// Arguments of `logs`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LogsArguments {
-    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Defaults to the only upgrade.
+    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Defaults to the only running
+    /// operation, or else the only upgrade.
     #[arg(value_name = "NAME")]
     object: Option<String>,
     /// Print only the log of this node, or of this step of a build.
@@ -53,8 +54,13 @@ pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &LogsArguments,
 ) -> anyhow::Result<ExitCode> {
-    let (connection, name) =
-        upgrades::named_or_only(flags, PERMISSIONS, arguments.object.as_deref()).await?;
+    let (connection, name) = upgrades::named_or_only(
+        flags,
+        PERMISSIONS,
+        arguments.object.as_deref(),
+        upgrades::Subject::Running,
+    )
+    .await?;
     let object = find::object(&connection, &name, ObjectKind::ALL).await?;
     let (mode, streams) = match (arguments.follow, &object) {
         (false, _) => (Mode::Snapshot, 1),

@@ -6,7 +6,8 @@ use anyhow::{bail, ensure};
 use serde_json::{Value, json};
 
 use crate::build::rbac::Permissions;
-use crate::client::{find, upgrades};
+use crate::client::find;
+use crate::client::upgrades::{self, Subject};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::{note, print};
 use crate::state::gitops;
@@ -16,7 +17,7 @@ use crate::state::operation::{Kind, Operation};
 pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "pause",
     rules: &[
-        ("nodeops.operator.kairos.io", "get patch"),
+        ("nodeops.operator.kairos.io", "get list patch"),
         ("nodeopupgrades.operator.kairos.io", "get list patch"),
     ],
 };
@@ -24,7 +25,8 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
 /// Arguments of `pause` and `resume`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct PauseArguments {
-    /// A NodeOpUpgrade or NodeOp, as NAME or KIND/NAME. Defaults to the only upgrade.
+    /// A NodeOpUpgrade or NodeOp, as NAME or KIND/NAME. Defaults to the only upgrade, unless a
+    /// NodeOp may be meant.
     #[arg(value_name = "NAME")]
     operation: Option<String>,
 }
@@ -69,8 +71,12 @@ pub(crate) async fn run(
     arguments: &PauseArguments,
     action: Action,
 ) -> anyhow::Result<ExitCode> {
-    let (connection, name) =
-        upgrades::named_or_only(flags, PERMISSIONS, arguments.operation.as_deref()).await?;
+    let subject = match action {
+        Action::Pause => Subject::Running,
+        Action::Resume => Subject::Paused,
+    };
+    let name = arguments.operation.as_deref();
+    let (connection, name) = upgrades::named_or_only(flags, PERMISSIONS, name, subject).await?;
     let operation = find::operation(&connection, &name).await?;
     check(&operation)?;
     let metadata = find::metadata(&connection, operation.kind, operation.name()).await?;

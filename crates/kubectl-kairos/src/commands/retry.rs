@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
 use api_types::conditions::Reason;
-use api_types::names::ANNOTATION_RETRY_NODES;
+use api_types::names::{ANNOTATION_RETRY_NODES, ANNOTATION_RETRY_OF};
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase};
 use api_types::nodeopupgrade::UpgradePhase;
 use kube::ResourceExt as _;
@@ -16,18 +16,19 @@ use serde_json::{Value, json};
 
 use crate::build::manifest::manifest;
 use crate::build::rbac::Permissions;
-use crate::client::{find, upgrades};
+use crate::client::find;
+use crate::client::upgrades::{self, Subject};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal;
 use crate::state::gitops;
-use crate::state::object::{Object, ObjectKind};
+use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::{Kind, Operation};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "retry",
     rules: &[
-        ("nodeops.operator.kairos.io", "get create"),
+        ("nodeops.operator.kairos.io", "create get list"),
         ("nodeopupgrades.operator.kairos.io", "get list patch"),
         ("osartifacts.build.kairos.io", "get patch"),
     ],
@@ -36,7 +37,8 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
 /// Arguments of `retry`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RetryArguments {
-    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Defaults to the only upgrade.
+    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Defaults to the only upgrade,
+    /// unless a NodeOp has failed.
     #[arg(value_name = "NAME")]
     object: Option<String>,
     /// For the scheduled build of an OSArtifact: build a new image if this file, such as a list of
@@ -82,12 +84,32 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the annotation that lets the upgrade-controller retry an upgrade. Each new value
-/// triggers one retry, so a repeated request must send the same value.
-fn annotation(upgrade: &Operation) -> Value {
+/// Returns the value of the annotation that lets the upgrade-controller retry an upgrade. Each new
+/// value triggers one retry, so a repeated request must send the same value.
+pub(crate) fn value(upgrade: &Operation) -> String {
     let finished = upgrade.status.completion_time.as_ref();
-    let value = finished.map_or_else(String::new, |finished| finished.0.to_string());
-    json!({"metadata": {"annotations": {ANNOTATION_RETRY_NODES: value}}})
+    finished.map_or_else(String::new, |finished| finished.0.to_string())
+}
+
+fn annotation(upgrade: &Operation) -> Value {
+    json!({"metadata": {"annotations": {ANNOTATION_RETRY_NODES: value(upgrade)}}})
+}
+
+/// Fails if one of `node_ops` already retries `previous`. A second retry would run the command, and
+/// reboot, once more on the same nodes.
+fn ensure_first_retry(previous: &Operation, node_ops: &[Operation]) -> anyhow::Result<()> {
+    let is_retry = |other: &&Operation| {
+        let annotations = other.metadata.annotations.as_ref();
+        let retried = annotations.and_then(|all| all.get(ANNOTATION_RETRY_OF));
+        retried.is_some() && retried == previous.metadata.uid.as_ref()
+    };
+    if let Some(retry) = node_ops.iter().find(is_retry) {
+        bail!(
+            "{previous} was already retried as {retry}. Nothing was created. If that one has \
+             failed too, retry it instead."
+        );
+    }
+    Ok(())
 }
 
 /// Returns a NodeOp for the nodes on which `previous` did not succeed: the nodes that failed,
@@ -120,7 +142,10 @@ fn node_op(previous: &Operation) -> anyhow::Result<Value> {
             spec.include_nodes.push(name.clone());
         }
     }
-    let metadata = json!({"generateName": format!("{}-", previous.name())});
+    let metadata = json!({
+        "generateName": format!("{}-", previous.name()),
+        "annotations": {ANNOTATION_RETRY_OF: previous.metadata.uid},
+    });
     let fields = json!({"metadata": metadata, "spec": spec});
     Ok(manifest::<NodeOp>(fields))
 }
@@ -130,8 +155,9 @@ pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &RetryArguments,
 ) -> anyhow::Result<ExitCode> {
+    let name = arguments.object.as_deref();
     let (connection, name) =
-        upgrades::named_or_only(flags, PERMISSIONS, arguments.object.as_deref()).await?;
+        upgrades::named_or_only(flags, PERMISSIONS, name, Subject::Failed).await?;
     let rebuild_if = arguments.rebuild_if.as_deref();
     let kinds = match rebuild_if {
         Some(_) => &[ObjectKind::Artifact],
@@ -158,6 +184,8 @@ pub(crate) async fn run(
             operation.name().to_owned()
         }
         Kind::NodeOp => {
+            let node_ops = upgrades::node_ops(&connection, Scope::Namespace).await?;
+            ensure_first_retry(&operation, &node_ops)?;
             let created = connection.create::<NodeOp>(&node_op(&operation)?).await?;
             created.name_any()
         }
@@ -232,6 +260,17 @@ mod tests {
     }
 
     #[test]
+    fn node_op_is_retried_only_once() {
+        let mut failed = operation("Failed", &[]);
+        failed.metadata.uid = Some("u".to_owned());
+        let mut retry = operation("Running", &[]);
+        ensure_first_retry(&failed, &[failed.clone(), retry.clone()]).unwrap();
+        let metadata = node_op(&failed).unwrap()["metadata"].take();
+        retry.metadata = serde_json::from_value(metadata).unwrap();
+        assert!(ensure_first_retry(&failed, &[retry]).is_err());
+    }
+
+    #[test]
     fn digest_is_kept_after_success() {
         for (phase, expected) in [("Completed", "tool:1@sha256:a"), ("Failed", "tool:1")] {
             let mut previous = operation("Failed", &[("worker-1".to_owned(), node(phase, ""))]);
@@ -249,12 +288,16 @@ mod tests {
             ("worker-2".to_owned(), node("Failed", "")),
         ];
         let mut previous = operation("Failed", &nodes);
+        previous.metadata.uid = Some("u".to_owned());
         previous.spec = json!({
             "command": ["run"], "nodeSelector": {"matchLabels": {"site": "a"}}, "paused": true,
             "includeNodes": ["worker-1", "worker-3"], "excludeNodes": ["worker-4"],
         });
         let retried = node_op(&previous).unwrap();
-        assert_eq!(retried["metadata"], json!({"generateName": "op-"}));
+        assert_eq!(
+            retried["metadata"],
+            json!({"generateName": "op-", "annotations": {ANNOTATION_RETRY_OF: "u"}})
+        );
         let spec: NodeOpSpec = serde_json::from_value(retried["spec"].clone()).unwrap();
         let selector = serde_json::from_value(previous.spec["nodeSelector"].take()).unwrap();
         assert_eq!((spec.node_selector, spec.paused), (selector, false));

@@ -5,7 +5,7 @@ mod reboot;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use api_types::NodeOp;
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
@@ -17,13 +17,16 @@ use crate::build::selector;
 use crate::client::connection::Connection;
 use crate::client::follow::Follower;
 use crate::client::pod_logs::{self, Mode};
+use crate::client::upgrades;
 use crate::client::watch::watch;
 use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
 use crate::output::terminal::{note, paragraph};
 use crate::render::progress::Verbosity;
 use crate::render::summary::groups;
-use crate::state::object::ObjectKind;
+use crate::state::object::{ObjectKind, Scope};
 use crate::state::operation::Kind;
+
+use reboot::Outage;
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -39,7 +42,7 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
 pub(crate) const REBOOT_PERMISSIONS: Permissions = Permissions {
     command: "run-reboot",
     rules: &[
-        ("nodeops.operator.kairos.io", "create get"),
+        ("nodeops.operator.kairos.io", "create get list"),
         ("nodes", "list"),
         ("pods", "list"),
     ],
@@ -94,12 +97,7 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
         [line] if line.contains(char::is_whitespace) => vec!["sh", "-c", line],
         args => args.iter().map(String::as_str).collect(),
     };
-    ensure!(
-        !reboot::is_reboot(&command),
-        "this command would reboot nodes without waiting for each to come back. Nothing was run. \
-         Leave the reboot out of the command, and use --reboot, which drains and reboots one node \
-         at a time."
-    );
+    ensure_harmless(arguments, &command)?;
     if arguments.chroot {
         command.splice(0..0, ["chroot", HOST]);
     }
@@ -129,6 +127,47 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
     });
     let fields = json!({"metadata": metadata, "spec": spec});
     Ok(manifest::<NodeOp>(fields))
+}
+
+/// Fails if the command would take all nodes out of the cluster at once.
+fn ensure_harmless(arguments: &RunArguments, command: &[&str]) -> anyhow::Result<()> {
+    let is_paced = arguments.reboot || arguments.rollout.concurrency().is_some();
+    match reboot::outage(command) {
+        Some(Outage::Shutdown) => bail!(
+            "this command would shut nodes down without a drain, and they would not come back. \
+             Nothing was run. Use `kubectl drain`, and shut each node down on the machine."
+        ),
+        Some(Outage::Reboot) => bail!(
+            "this command would reboot nodes without waiting for each to come back. Nothing was \
+             run. Leave the reboot out of the command, and use --reboot, which drains and reboots \
+             one node at a time."
+        ),
+        Some(Outage::Service) if !is_paced => bail!(
+            "this command would stop Kubernetes on all selected nodes at once. Nothing was run. \
+             Set --concurrency, for example to 1."
+        ),
+        Some(Outage::Service) | None => Ok(()),
+    }
+}
+
+/// Fails while another operation is rebooting nodes. Each operation keeps only to its own
+/// concurrency, so two of them take two nodes down at once, and may reboot each node twice.
+async fn ensure_no_other_reboots(connection: &Connection) -> anyhow::Result<()> {
+    let node_ops = upgrades::node_ops(connection, Scope::Cluster).await?;
+    let Some(node_op) = node_ops
+        .iter()
+        .find(|node_op| reboot::is_rebooting(node_op))
+    else {
+        return Ok(());
+    };
+    let other = match node_op.parent_upgrade() {
+        Some(upgrade) => format!("{}/{upgrade}", Kind::Upgrade.resource()),
+        None => node_op.to_string(),
+    };
+    let watch = connection
+        .in_namespace(node_op.namespace())
+        .command(&format!("kubectl kairos status {other} --watch"));
+    bail!("{other} is rebooting nodes. Nothing was created. To watch it, run {watch}.")
 }
 
 /// Runs the command on the nodes.
@@ -183,6 +222,7 @@ async fn run_with_reboot(
     if arguments.dry_run.print(&manifest)? {
         return Ok(ExitCode::SUCCESS);
     }
+    ensure_no_other_reboots(&connection).await?;
     let name = connection.create::<NodeOp>(&manifest).await?.name_any();
     note(&format!("nodeop/{name} created"));
     let exit_code = watch(&connection, ObjectKind::Operation(Kind::NodeOp), &name).await?;
@@ -282,6 +322,16 @@ mod tests {
             json!(node_op.spec.drain_options),
             json!(UpgradeDrainOptions::default())
         );
+    }
+
+    #[test]
+    fn outage_of_all_nodes_is_rejected() {
+        for args in ["--chroot", "--reboot", "--concurrency 1"] {
+            let error = build(args, &["poweroff"]).unwrap_err().to_string();
+            assert!(error.contains("shut nodes down"), "{error}");
+            let restart = build(args, &["systemctl restart k3s"]);
+            assert_eq!(restart.is_ok(), args != "--chroot", "{args}");
+        }
     }
 
     #[test]

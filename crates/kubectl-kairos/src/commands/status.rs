@@ -47,7 +47,7 @@ pub(crate) struct StatusArguments {
     #[arg(value_name = "NAME")]
     object: Option<String>,
     /// Watch until it finishes, and exit with 1 if it fails. Without NAME, watches the only
-    /// upgrade.
+    /// running operation, or else the only upgrade.
     #[arg(short, long, conflicts_with = "all_namespaces")]
     watch: bool,
     /// List the operations and builds of all namespaces.
@@ -69,8 +69,13 @@ pub(crate) async fn run(
         };
         return print_overview(&connection, scope).await;
     }
-    let (connection, name) =
-        upgrades::named_or_only(flags, PERMISSIONS, arguments.object.as_deref()).await?;
+    let (connection, name) = upgrades::named_or_only(
+        flags,
+        PERMISSIONS,
+        arguments.object.as_deref(),
+        upgrades::Subject::Running,
+    )
+    .await?;
     let object = find::object(&connection, &name, ObjectKind::ALL).await?;
     if arguments.watch {
         return watch(&connection, object.kind(), object.name()).await;

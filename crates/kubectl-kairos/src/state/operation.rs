@@ -63,6 +63,15 @@ impl Operation {
         self.metadata.name.as_deref().unwrap_or_default()
     }
 
+    pub(crate) fn namespace(&self) -> &str {
+        self.metadata.namespace.as_deref().unwrap_or_default()
+    }
+
+    /// Returns `spec.image`, which every upgrade has.
+    pub(crate) fn image(&self) -> &str {
+        self.spec["image"].as_str().unwrap_or_default()
+    }
+
     /// Returns the phase, or `None` until the controller has written a status that still applies.
     pub(crate) fn phase(&self) -> Option<UpgradePhase> {
         if self.is_superseded() {

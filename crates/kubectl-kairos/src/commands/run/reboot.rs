@@ -1,34 +1,131 @@
-//! Which commands reboot a node, and which nodes `run --reboot` leaves out. Pure.
+//! Which commands take a node down, and when and where `run --reboot` may reboot. Pure.
 
+use api_types::conditions::{Reason, types};
 use api_types::next_boot::NextBoot;
+use api_types::nodeop::NodePhase;
 use k8s_openapi::api::core::v1::Node;
+use operator_runtime::conditions;
 
 use crate::state::inventory::other_boot_state;
+use crate::state::operation::Operation;
 
-/// Returns `true` if a command obviously reboots its node. This catches common commands such as
+/// Commands that run the command in their arguments.
+const WRAPPERS: [&str; 10] = [
+    "busybox",
+    "chroot",
+    "doas",
+    "env",
+    "exec",
+    "nohup",
+    "nsenter",
+    "sudo",
+    "systemd-run",
+    "timeout",
+];
+
+/// The services without which a node is not Ready, or has no control plane.
+const KUBERNETES_SERVICES: [&str; 8] = [
+    "containerd",
+    "k0scontroller",
+    "k0sworker",
+    "k3s",
+    "k3s-agent",
+    "kubelet",
+    "rke2-agent",
+    "rke2-server",
+];
+
+/// How a command takes its node out of the cluster, from the least to the most harmful.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Outage {
+    /// The command stops or restarts Kubernetes.
+    Service,
+    Reboot,
+    /// The node does not come back by itself.
+    Shutdown,
+}
+
+/// Returns the outage that a command obviously causes. This catches common commands such as
 /// `systemctl reboot`, but not every script.
-pub(super) fn is_reboot(command: &[&str]) -> bool {
-    let Some((path, args)) = command.split_first() else {
-        return false;
-    };
-    match (path.rsplit('/').next().unwrap_or(path), args) {
-        ("reboot", _) => true,
-        ("systemctl", _) => matches!(
-            args.iter().find(|arg| !arg.starts_with('-')),
-            Some(&("reboot" | "soft-reboot" | "kexec"))
-        ),
-        ("shutdown", _) => args.contains(&"-r") || args.contains(&"--reboot"),
-        ("sudo", inner) | ("chroot", [_, inner @ ..]) => is_reboot(inner),
-        ("sh" | "bash", ["-c", script, ..]) => {
-            let spaced = script.replace([';', '\n'], " ; ").replace("&&", " && ");
-            let words = shlex::split(&spaced).unwrap_or_default();
-            let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            words
-                .split(|word| [";", "&&", "||"].contains(word))
-                .any(is_reboot)
+pub(super) fn outage(command: &[&str]) -> Option<Outage> {
+    let (path, args) = command.split_first()?;
+    let has_flag = |flags: &[&str]| args.iter().any(|arg| flags.contains(arg));
+    let operands: Vec<&str> = args
+        .iter()
+        .copied()
+        .filter(|arg| !arg.starts_with('-'))
+        .collect();
+    let is_kubernetes =
+        |unit: &&str| KUBERNETES_SERVICES.contains(&unit.trim_end_matches(".service"));
+    match (file_name(path), &operands[..]) {
+        ("sh" | "bash" | "ash" | "dash", [script, ..]) => script_outage(script),
+        _ if has_flag(&["--help"]) => None,
+        ("reboot", _)
+        | ("systemctl", ["reboot" | "soft-reboot" | "kexec", ..])
+        | ("init" | "telinit", ["6"]) => Some(Outage::Reboot),
+        ("kexec", _) => has_flag(&["-e", "--exec"]).then_some(Outage::Reboot),
+        ("shutdown", _) if has_flag(&["-c", "-k", "--show"]) => None,
+        ("shutdown" | "kairos-agent", _) if has_flag(&["-r", "--reboot"]) => Some(Outage::Reboot),
+        ("poweroff" | "halt" | "shutdown", _)
+        | ("systemctl", ["poweroff" | "halt" | "suspend" | "rescue" | "emergency", ..])
+        | ("init" | "telinit", ["0" | "1"]) => Some(Outage::Shutdown),
+        ("systemctl", ["stop" | "restart", units @ ..]) => {
+            units.iter().any(is_kubernetes).then_some(Outage::Service)
         }
-        _ => false,
+        ("rc-service" | "service", [unit, "stop" | "restart"]) => {
+            is_kubernetes(unit).then_some(Outage::Service)
+        }
+        ("k3s-killall.sh" | "rke2-killall.sh", _) | ("k0s", ["stop"]) => Some(Outage::Service),
+        // The wrapped command is the first word that is no flag, number, variable or root.
+        (name, _) if WRAPPERS.contains(&name) => {
+            let args = if name == "chroot" {
+                args.get(1..)?
+            } else {
+                args
+            };
+            let start = args.iter().position(|arg| {
+                !arg.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+                    && !arg.contains('=')
+            })?;
+            outage(&args[start..])
+        }
+        _ => None,
     }
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+fn script_outage(script: &str) -> Option<Outage> {
+    let spaced = script.replace([';', '\n', '&', '(', ')'], " ; ");
+    let words = shlex::split(&spaced).unwrap_or_default();
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    words
+        .split(|word| [";", "||", "then", "else", "do"].contains(word))
+        .filter_map(outage)
+        .max()
+}
+
+/// Returns `true` if a NodeOp is rebooting a node, or may start to at any moment. One that is
+/// paused, or waits for a maintenance window or for an administrator, may stay so for weeks.
+pub(super) fn is_rebooting(node_op: &Operation) -> bool {
+    let status = &node_op.status;
+    let reason =
+        conditions::find(&status.conditions, types::PROGRESSING).and_then(Reason::from_condition);
+    let is_held = node_op.spec["paused"] == true
+        || node_op.blocker().is_some()
+        || matches!(
+            reason,
+            Some(Reason::Paused | Reason::WindowClosed | Reason::Protected | Reason::UpgradeGone)
+        );
+    let has_node_in_progress = status
+        .node_statuses
+        .values()
+        .any(|node| node.phase == NodePhase::Running);
+    node_op.spec["rebootOnSuccess"] == true
+        && !node_op.is_finished()
+        && (has_node_in_progress || !is_held)
 }
 
 /// Returns why a reboot may start a system that is broken or unverified, as a clause about the
@@ -46,7 +143,10 @@ pub(super) fn risk(node: &Node) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::testing::{at, node, operation};
 
     #[test]
     fn detects_reboots_but_not_mentions() {
@@ -60,13 +160,65 @@ mod tests {
             ("sync&&reboot", true),
             ("sync\nreboot", true),
             ("systemctl kexec", true),
+            ("nsenter -t 1 -m -- reboot", true),
+            ("sudo -n reboot", true),
+            ("(sleep 5; reboot) &", true),
+            ("if test -f /run/needed; then reboot; fi", true),
+            ("bash -lc 'init 6'", true),
+            ("kairos-agent upgrade --reboot", true),
+            ("sudo last reboot", false),
+            ("reboot --help", false),
             ("last reboot", false),
             ("systemctl status reboot", false),
             ("shutdown -c", false),
             ("echo 'done; reboot'", false),
             ("journalctl | grep -E 'panic|reboot'", false),
         ] {
-            assert_eq!(is_reboot(&["sh", "-c", script]), expected, "{script}");
+            let found = outage(&["sh", "-c", script]);
+            assert_eq!(found, expected.then_some(Outage::Reboot), "{script}");
+        }
+    }
+
+    #[test]
+    fn detects_shutdowns_and_stopped_kubernetes() {
+        for (script, expected) in [
+            ("poweroff", Some(Outage::Shutdown)),
+            ("chroot /host /sbin/halt -p", Some(Outage::Shutdown)),
+            ("shutdown -h now", Some(Outage::Shutdown)),
+            ("shutdown +5", Some(Outage::Shutdown)),
+            ("busybox poweroff -f", Some(Outage::Shutdown)),
+            ("systemctl suspend", Some(Outage::Shutdown)),
+            ("systemctl stop k3s; init 0", Some(Outage::Shutdown)),
+            ("systemctl restart k3s.service", Some(Outage::Service)),
+            ("rc-service k0sworker stop", Some(Outage::Service)),
+            ("k3s-killall.sh", Some(Outage::Service)),
+            ("systemctl restart chronyd", None),
+            ("systemctl status k3s 2>&1", None),
+            ("grep poweroff /host/var/log/messages", None),
+        ] {
+            assert_eq!(outage(&["sh", "-c", script]), expected, "{script}");
+        }
+    }
+
+    #[test]
+    fn held_operation_is_not_rebooting() {
+        for (phase, reason, state, expected) in [
+            ("Pending", "Pending", "Waiting", true),
+            ("Running", "Running", "Rebooting", true),
+            ("Running", "HealthCheck", "Completed", true),
+            ("Running", "Paused", "Rebooting", true),
+            ("Running", "Paused", "Completed", false),
+            ("Running", "WindowClosed", "Preflight", false),
+            ("Pending", "NoMatchingNodes", "Waiting", false),
+            ("Failed", "Stopped", "Failed", false),
+        ] {
+            let mut other = operation(phase, &[("a".to_owned(), node(state, ""))]);
+            let conditions = json!([{"type": "Progressing", "status": "False", "message": "",
+                "reason": reason, "lastTransitionTime": at(0)}]);
+            other.status.conditions = serde_json::from_value(conditions).unwrap();
+            assert!(!is_rebooting(&other), "a plain command");
+            other.spec["rebootOnSuccess"] = json!(true);
+            assert_eq!(is_rebooting(&other), expected, "{reason} {state}");
         }
     }
 }
