@@ -49,7 +49,8 @@ groups:
         has finished or moved to another step, although the upgrade is neither paused nor waiting.
       runbook_url: docs/runbooks/upgrade.md#kairosupgradestalled
   # These series come from kube-state-metrics. The last term is the interval of the schedule. A suspended
-  # CronJob has no next time, and raises no alert.
+  # CronJob has no next time, and raises no alert. Each automatic retry ends KairosUpgradeFailed, so the Job
+  # fails from the third failed attempt in a row until an attempt completes.
   - alert: KairosAutoUpdateFailing
     expr: >-
       time() - max by (cluster, namespace) (
@@ -66,8 +67,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Automatic updates have stopped
+      summary: Automatic updates have stopped or keep failing
       description: >-
         The CronJob {{ $labels.namespace }}/kairos-auto-update of {{ or $labels.cluster "the cluster" }} has not succeeded
-        for three runs, so the nodes get no new release. The log of its last Pod says why.
+        for three runs, so the nodes may get no new release. The log of its last Pod says why.
       runbook_url: docs/runbooks/upgrade.md#kairosautoupdatefailing

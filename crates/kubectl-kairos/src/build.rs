@@ -7,3 +7,4 @@ pub(crate) mod manifest;
 pub(crate) mod rbac;
 pub(crate) mod selector;
 pub(crate) mod tags;
+pub(crate) mod versions;

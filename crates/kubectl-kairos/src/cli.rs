@@ -44,7 +44,7 @@ pub(crate) enum Command {
   # Create the upgrade \"kairos\" for all nodes, or give it a new image
   kubectl kairos upgrade registry.example.com/kairos:v2
 
-  # Upgrade to the newest release with the same Kubernetes minor version
+  # Give the upgrade the newest release with the same Kubernetes minor version
   kubectl kairos upgrade --latest
 
   # Wait for a build, and upgrade to the image that it has pushed
@@ -66,7 +66,7 @@ pub(crate) enum Command {
     Status(status::StatusArguments),
     /// Pause an operation, so that no further node starts or reboots.
     #[command(after_help = "Examples:
-  # Pause the only upgrade
+  # Pause the operation that is running, or else the only upgrade
   kubectl kairos pause
 
   # Pause one of several

@@ -2,6 +2,7 @@
 //!
 //! May use every directory except `commands`.
 
+pub(crate) mod approval;
 pub(crate) mod connection;
 pub(crate) mod find;
 pub(crate) mod follow;

@@ -1,9 +1,10 @@
 //! Tests the commands of `kubectl kairos` and their effect on the cluster.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use api_types::nodeop::{NodeOp, NodeStep};
+use api_types::nodeopupgrade::UpgradePhase;
 use api_types::{NodeOpUpgrade, OSArtifact};
 use e2e::assets::{self, Tool};
 use e2e::objects;
@@ -56,12 +57,43 @@ async fn kairos_as(world: &World, kubeconfig: &Path, args: &[&str]) -> Output {
 
 /// Runs the plugin, checks its exit code and a part of its output, and returns the output.
 async fn expect(world: &World, line: &str, code: i32, expected: &str) -> String {
-    let output = kairos(world, &line.split(' ').collect::<Vec<_>>()).await;
+    expect_as(world, &world.cluster.kubeconfig(), line, code, expected).await
+}
+
+async fn expect_as(world: &World, user: &Path, line: &str, code: i32, expected: &str) -> String {
+    let output = kairos_as(world, user, &line.split(' ').collect::<Vec<_>>()).await;
     let text = output.stdout + &output.stderr;
     println!("$ kubectl kairos {line}\n{text}");
     assert_eq!(output.code, Some(code));
     assert!(text.contains(expected), "{expected}");
     text
+}
+
+/// Returns the kubeconfig of a user who sees only the operations of this test. For an
+/// administrator, `run --reboot` would be refused because of the other tests' reboots.
+async fn confined_user(world: &World) -> PathBuf {
+    let name = world.name();
+    for line in [
+        "create serviceaccount ann".to_owned(),
+        "create role ann --verb=* --resource=nodeops,nodeopupgrades,pods,pods/log".to_owned(),
+        format!("create rolebinding ann --role=ann --serviceaccount={name}:ann"),
+        format!("create clusterrole {name} --verb=list --resource=nodes"),
+        format!(
+            "create clusterrolebinding {name} --clusterrole={name} --serviceaccount={name}:ann"
+        ),
+    ] {
+        world.kubectl(&line.split(' ').collect::<Vec<_>>()).await;
+    }
+    let user = format!("system:serviceaccount:{name}:ann");
+    for request in [
+        json!({"group": "operator.kairos.io", "resource": "nodeops", "verb": "create",
+            "namespace": name}),
+        json!({"resource": "nodes", "verb": "list"}),
+    ] {
+        objects::until_permitted(&world.client, &user, request).await;
+    }
+    let kubeconfig = world.cluster.service_account_kubeconfig(name, "ann").await;
+    kubeconfig.unwrap()
 }
 
 #[tokio::test]
@@ -98,6 +130,7 @@ async fn interrupt_stops_command_unless_kept() {
     let world = World::new(cluster().await, "plugin-interrupt").await;
     world.nodes(1, &[]).await;
     let selector = format!("{LABEL}={}", world.name());
+    let user = confined_user(&world).await;
     // A shell makes background jobs ignore SIGINT, and the plugin handles it only without --keep.
     for (flag, signal, left) in [
         ("--stop-on-failure", Signal::INT, 0),
@@ -107,7 +140,7 @@ async fn interrupt_stops_command_unless_kept() {
         let mut plugin = Command::new(operator::binary("kubectl-kairos").unwrap())
             .args(["--namespace", world.name(), "run", flag, "-l", &selector])
             .args(["--image", "hangs", "--", "true"])
-            .env("KUBECONFIG", world.cluster.kubeconfig())
+            .env("KUBECONFIG", &user)
             .kill_on_drop(true)
             .spawn()
             .unwrap();
@@ -125,6 +158,18 @@ async fn interrupt_stops_command_unless_kept() {
             })
             .await;
     }
+    let again = format!("run --reboot -l {selector}");
+    expect_as(
+        &world,
+        &user,
+        &again,
+        1,
+        "`kubectl kairos status nodeop/reboot-",
+    )
+    .await;
+    let text = expect(&world, "pause", 1, "\n  nodeop/reboot-").await;
+    assert!(text.contains("\n  nodeop/run-"));
+    assert_eq!(world.list::<NodeOp>().await.len(), 2);
 }
 
 #[tokio::test]
@@ -297,7 +342,7 @@ async fn preview_explains_waits_and_pull_errors() {
     let world = World::new(cluster().await, "plugin-no-image").await;
     world.nodes(1, &[]).await;
     let selector = format!("{LABEL}={}", world.name());
-    let preview = ["upgrade", "os/unpullable", "--preview", "-l", &selector];
+    let preview = ["upgrade", "os:unpullable", "--preview", "-l", &selector];
     let output = kairos(&world, &preview).await;
     assert_eq!(output.code, Some(1), "{output:?}");
     let announcement = "Pulling and checking the image";
@@ -348,6 +393,7 @@ async fn retry_selects_failed_nodes_despite_labels() {
         2,
         "with the node that was not started"
     );
+    expect(&world, "retry op", 1, "was already retried").await;
 }
 
 #[tokio::test]
@@ -488,11 +534,11 @@ async fn one_command_creates_previews_and_repairs_upgrade() {
     let upgrades = world.api::<NodeOpUpgrade>();
     let run = async |line: &str, code, expected: &str| expect(&world, line, code, expected).await;
     let create = format!(
-        "upgrade os/fails -l {LABEL}={} --force --detach",
+        "upgrade os:fails -l {LABEL}={} --force --detach",
         world.name()
     );
     run(&create, 0, "nodeopupgrade/kairos created").await;
-    run("upgrade os/fails -l no=such", 1, "has yet to upgrade").await;
+    run("upgrade os:fails -l no=such", 1, "has yet to upgrade").await;
     run(
         &format!("upgrade {FIXED} --preview --no-preflight"),
         0,
@@ -520,12 +566,12 @@ async fn one_command_creates_previews_and_repairs_upgrade() {
     run("retry", 1, "operator.kairos.io/retry a new value in Git").await;
     objects::patch(&upgrades, "kairos", by_flux(None)).await;
     run(
-        "upgrade os/fails",
+        "upgrade os:fails",
         1,
         "To start another, run `kubectl kairos retry",
     )
     .await;
-    run("upgrade os/fails --allow NoFips", 1, "waits for a retry").await;
+    run("upgrade os:fails --allow NoFips", 1, "waits for a retry").await;
     assert_eq!(world.list::<Job>().await.len(), 1, "its logs are kept");
 
     let repair = format!("upgrade {FIXED}");
@@ -543,7 +589,7 @@ async fn one_command_creates_previews_and_repairs_upgrade() {
         "--field-manager=argocd-controller",
     ];
     world.kubectl(&by_argo_cd).await;
-    run("upgrade os/other", 1, "Argo CD manages").await;
+    run("upgrade os:other", 1, "Argo CD manages").await;
 }
 
 #[tokio::test]
@@ -564,6 +610,8 @@ async fn second_upgrade_is_not_created() {
     let text = expect(&world, &upgrade, 1, "upgrade os:2 --name kairos-upgrade").await;
     assert!(text.contains(&namespace) && !text.contains("preview"));
     assert!(text.contains("keeps that selector"));
+    let twin = format!("{upgrade} --name kairos-upgrade");
+    expect(&world, &twin, 1, &namespace).await;
     let flags = "--dry-run=client --registry mirror --ca-file ca.pem";
     let latest = format!("upgrade --latest -l {LABEL}={} {flags}", own.name());
     let text = expect(&world, &latest, 1, "--latest --name kairos-upgrade").await;
@@ -590,8 +638,8 @@ async fn second_upgrade_is_not_created() {
         "second created",
     )
     .await;
-    let text = expect(&world, "resume", 1, "\n  second --namespace").await;
-    assert!(text.contains("\n  kairos --namespace"));
+    let text = expect(&world, "resume", 1, "/second --namespace").await;
+    assert!(text.contains("/kairos --namespace"));
 }
 
 /// For an object that is managed in Git, the plugin ends only its own pause.
@@ -640,7 +688,9 @@ async fn reboot_skips_risky_nodes_and_stops_on_failure() {
         objects::patch(&world.node_api(), node, json!({"metadata": metadata})).await;
     }
     let reboot = format!("run --reboot -l {LABEL}={}", world.name());
-    let (text, ()) = tokio::join!(expect(&world, &reboot, 0, "2 nodes Completed"), async {
+    let user = confined_user(&world).await;
+    let rebooting = expect_as(&world, &user, &reboot, 0, "2 nodes Completed");
+    let (text, ()) = tokio::join!(rebooting, async {
         world.reboot_when_permitted(&nodes[2]).await;
         world.reboot_when_permitted(&nodes[3]).await;
     });
@@ -648,7 +698,7 @@ async fn reboot_skips_risky_nodes_and_stops_on_failure() {
         assert!(text.contains(&format!("{node} is left out")));
     }
     let failing = format!("{reboot} --image fails -- false");
-    let text = expect(&world, &failing, 1, "1 not started").await;
+    let text = expect_as(&world, &user, &failing, 1, "1 not started").await;
     assert!(!text.contains("--chroot"));
     expect(&world, "run --reboot -l no=such", 1, "no node matches").await;
 }
@@ -736,4 +786,116 @@ async fn latest_edits_paused_upgrade_unless_changed() {
         format!("example.com/os:stable@sha256:{}", "1".repeat(64))
     );
     assert_eq!((spec.paused, spec.force, spec.allow), (true, false, None));
+}
+
+/// Acts as a registry that has these tags.
+async fn serve_tags(listener: &TcpListener, tags: &[&str]) {
+    loop {
+        let (stream, _) = listener.accept().await.unwrap();
+        let mut lines = BufReader::new(stream).lines();
+        let request = lines.next_line().await.unwrap().unwrap();
+        while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+        let is_known = |tag: &&str| request.contains(&format!("/manifests/{tag} "));
+        let head = if !request.contains("/manifests/") || tags.iter().any(is_known) {
+            format!("200 OK\r\ndocker-content-digest: sha256:{}", "1".repeat(64))
+        } else {
+            "404 Not Found".to_owned()
+        };
+        let body = json!({"name": "os", "tags": tags});
+        let response = format!("HTTP/1.1 {head}\r\nconnection: close\r\n\r\n{body}");
+        lines.get_mut().write_all(response.as_bytes()).await.ok();
+    }
+}
+
+/// The image 1.20.0 fails its preflight, which leaves the node unchanged.
+#[tokio::test]
+async fn latest_survives_withdrawals_and_failed_preflight() {
+    let world = World::new(cluster().await, "plugin-versions").await;
+    let nodes = world.nodes(1, &[]).await;
+    let upgrades = world.api::<NodeOpUpgrade>();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let latest = format!("upgrade --latest --detach --registry=http://{address}");
+    let run = async |tags: &[&str], code, expected: &str| {
+        tokio::select! {
+            _ = expect(&world, &latest, code, expected) => {}
+            () = serve_tags(&listener, tags) => {}
+        }
+    };
+    let reaches = async |reason: &str| {
+        world
+            .eventually(reason, async || {
+                let upgrade = upgrades.get("kairos").await.unwrap();
+                let status = upgrade.status?;
+                let is_current = status.observed_generation == upgrade.metadata.generation;
+                let has_reason = status.conditions.iter().any(|found| found.reason == reason);
+                (is_current && has_reason).then_some(status)
+            })
+            .await
+    };
+    let set_windows = async |windows: serde_json::Value| {
+        objects::patch(
+            &upgrades,
+            "kairos",
+            json!({"spec": {"maintenanceWindows": windows}}),
+        )
+        .await;
+    };
+    let closed = json!([{"schedule": "0 0 29 2 *", "duration": "1m"}]);
+    let age_failure = async || {
+        let aged = json!({"status": {"completionTime": "2020-01-01T00:00:00Z"}});
+        let parameters = PatchParams::default();
+        let patched = upgrades
+            .patch_status("kairos", &parameters, &Patch::Merge(aged))
+            .await;
+        patched.unwrap();
+    };
+
+    let selector = format!("-l {LABEL}={}", world.name());
+    expect(
+        &world,
+        &format!("{latest} {selector}"),
+        1,
+        "has no image to follow",
+    )
+    .await;
+    let create = format!("upgrade example.com/os:1.0.0 {selector}");
+    tokio::join!(
+        expect(&world, &create, 0, "Completed"),
+        world.reboot_when_permitted(&nodes[0])
+    );
+    set_windows(closed.clone()).await;
+    reaches("Completed").await;
+
+    // Releases that no node has started do not hide the image to return to.
+    for tag in ["1.1.0", "1.2.0", "1.3.0"] {
+        run(&["1.0.0", tag], 0, &format!("-> example.com/os:{tag}")).await;
+        assert_eq!(reaches("WindowClosed").await.history.len(), 1);
+    }
+    run(&["1.0.0"], 0, "-> example.com/os:1.0.0").await;
+    reaches("WindowClosed").await;
+
+    run(&["1.20.0"], 0, "-> example.com/os:1.20.0").await;
+    set_windows(json!(null)).await;
+    reaches("NodeFailed").await;
+    run(&["1.20.0"], 0, "The next attempt is due in 23h").await;
+    age_failure().await;
+    run(&["1.20.0"], 0, "kairos retried").await;
+    world
+        .eventually("the retry has failed", async || {
+            let status = upgrades.get("kairos").await.unwrap().status?;
+            status.accepted?.retry?;
+            (status.phase == Some(UpgradePhase::Failed)).then_some(())
+        })
+        .await;
+    set_windows(closed).await;
+    reaches("NodeFailed").await;
+    age_failure().await;
+
+    // After a failure, there is no image to return to.
+    run(&["1.21.0"], 0, "-> example.com/os:1.21.0").await;
+    reaches("WindowClosed").await;
+    run(&["1.20.0"], 1, "kairos paused").await;
+    reaches("Paused").await;
+    run(&["1.22.0"], 0, "paused: true -> false").await;
 }

@@ -38,11 +38,33 @@ spec:
     - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
     - {key: .status.startTime, operator: DoesNotExist}
     - {key: '.metadata.labels["kairos.io/preflight"]', operator: Exists}
+    - {key: '[.spec.containers[].image] | join(" ")', operator: NotIn, values: ["example.com/os:1.20.0"]}
   next:
     statusTemplate: |
       {{ $now := Now }}
       phase: Succeeded
       startTime: {{ $now | Quote }}
+---
+apiVersion: kwok.x-k8s.io/v1alpha1
+kind: Stage
+metadata: {name: preflight-fails}
+spec:
+  resourceRef: {apiGroup: v1, kind: Pod}
+  selector:
+    matchExpressions:
+    - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
+    - {key: .status.startTime, operator: DoesNotExist}
+    - {key: '.metadata.labels["kairos.io/preflight"]', operator: Exists}
+    - {key: '[.spec.containers[].image] | join(" ")', operator: In, values: ["example.com/os:1.20.0"]}
+  next:
+    statusTemplate: |
+      {{ $now := Now }}
+      phase: Failed
+      startTime: {{ $now | Quote }}
+      containerStatuses:
+      {{ range .spec.containers }}
+      - {name: {{ .name | Quote }}, image: {{ .image | Quote }}, imageID: "", ready: false, restartCount: 0, state: {terminated: {exitCode: 1, reason: Error, message: "no space left", startedAt: {{ $now | Quote }}, finishedAt: {{ $now | Quote }}}}}
+      {{ end }}
 ---
 apiVersion: kwok.x-k8s.io/v1alpha1
 kind: Stage
@@ -57,7 +79,7 @@ spec:
     - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
     - {key: .status.startTime, operator: DoesNotExist}
     - {key: '.metadata.labels["kairos.io/preflight"]', operator: DoesNotExist}
-    - {key: '[.spec.containers[].image] | join(" ")', operator: NotIn, values: [unpullable, os/unpullable]}
+    - {key: '[.spec.containers[].image] | join(" ")', operator: NotIn, values: [unpullable, "os:unpullable"]}
   next:
     statusTemplate: |
       {{ $now := Now }}
@@ -80,7 +102,7 @@ spec:
     - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
     - {key: .status.startTime, operator: DoesNotExist}
     - {key: '.metadata.labels["kairos.io/preflight"]', operator: DoesNotExist}
-    - {key: '[.spec.containers[].image] | join(" ")', operator: In, values: [unpullable, os/unpullable]}
+    - {key: '[.spec.containers[].image] | join(" ")', operator: In, values: [unpullable, "os:unpullable"]}
   next:
     statusTemplate: |
       {{ $now := Now }}
@@ -102,7 +124,7 @@ spec:
     - {key: .status.phase, operator: In, values: [Running]}
     - {key: '.metadata.ownerReferences.[].kind', operator: In, values: [Job, NodeOp]}
     - {key: '.metadata.labels["kairos.io/reboot"]', operator: DoesNotExist}
-    - {key: '[.spec.containers[].image] | join(" ")', operator: NotIn, values: [hangs, fails, os/fails, slow]}
+    - {key: '[.spec.containers[].image] | join(" ")', operator: NotIn, values: [hangs, fails, "os:fails", slow]}
   delay: {durationMilliseconds: 300}
   next:
     statusTemplate: |
@@ -143,7 +165,7 @@ spec:
     matchExpressions:
     - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
     - {key: .status.phase, operator: In, values: [Running]}
-    - {key: '[.spec.containers[].image] | join(" ")', operator: In, values: [fails, os/fails]}
+    - {key: '[.spec.containers[].image] | join(" ")', operator: In, values: [fails, "os:fails"]}
   delay: {durationMilliseconds: 300}
   next:
     statusTemplate: |

@@ -102,7 +102,9 @@ impl<'a> AutoUpdate<'a> {
 
     pub(crate) async fn new_release_is_installed_once(&self) {
         self.publish(GOOD, Upgrade::Works);
-        self.run_job("Succeeded", "kairos edited").await;
+        // The mirror has no kairos-init.
+        self.run_job("Succeeded", "that Kairos has not approved")
+            .await;
         self.finishes(GOOD, UpgradePhase::Completed).await;
         let running = self
             .nodes

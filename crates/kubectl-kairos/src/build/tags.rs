@@ -4,6 +4,8 @@
 //! version of Kairos, and distribution and version of Kubernetes, as in
 //! `v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1`.
 
+use std::fmt;
+
 use anyhow::{Context as _, ensure};
 use api_types::names::{LABEL_MANAGED, VALUE_TRUE};
 use k8s_openapi::api::core::v1::Node;
@@ -15,6 +17,9 @@ pub(crate) const PUBLISHER: &str = "quay.io/kairos";
 /// The Linux distribution that is made for Kairos, so an upgrade may change its release. Other
 /// distributions keep their release, such as 24.04 of Ubuntu.
 pub(crate) const HADRON: &str = "hadron";
+
+/// A major version from here on is a year, or a date.
+const FIRST_YEAR: u64 = 2000;
 
 /// What a node runs, as its labels describe it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,27 +36,46 @@ pub(crate) struct System {
 }
 
 /// The numeric components of a version, for comparison.
-type Version = Vec<u64>;
+pub(crate) type Version = Vec<u64>;
 
-/// The versions in a published image, ordered by Kairos and then by Kubernetes.
+/// The versions in the tag of an image, ordered by the image's own and then by Kubernetes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Release {
+    /// X.Y.Z. In a published image, this is the version of Kairos.
     pub kairos: Version,
+    /// As many components as the tag has, of X.Y.Z and the build number of the distribution.
     pub kubernetes: Version,
 }
 
 impl Release {
-    fn minor(&self) -> u64 {
-        self.kubernetes[1]
+    /// Returns the major version of the image, or `None` if its version starts with a year.
+    pub(crate) fn major(&self) -> Option<u64> {
+        self.kairos
+            .first()
+            .copied()
+            .filter(|major| *major < FIRST_YEAR)
     }
 
-    /// Returns the versions that an unattended upgrade keeps: `Kairos 4 with Kubernetes 1.37`.
-    pub(crate) fn series(&self) -> String {
-        format!(
-            "Kairos {} with Kubernetes 1.{}",
-            self.kairos[0],
-            self.minor()
-        )
+    /// Returns the minor version of Kubernetes, if the tag has one.
+    pub(crate) fn minor(&self) -> Option<u64> {
+        self.kubernetes.get(1).copied()
+    }
+
+    /// Returns `true` if both releases have the versions that an unattended upgrade keeps.
+    pub(crate) fn is_in_series_of(&self, other: &Self) -> bool {
+        (self.major(), self.minor()) == (other.major(), other.minor())
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let [major, minor, patch] = self.kairos[..] {
+            write!(formatter, "version {major}.{minor}.{patch}")?;
+        }
+        if let [major, minor, patch, ..] = self.kubernetes[..] {
+            write!(formatter, " with Kubernetes {major}.{minor}.{patch}")?;
+        }
+        Ok(())
     }
 }
 
@@ -110,7 +134,7 @@ impl System {
     pub(crate) fn newest<'a>(&self, tags: &'a [String], minor: u64) -> Option<&'a str> {
         tags.iter()
             .filter_map(|tag| Some((self.release_in(tag)?, tag)))
-            .filter(|(release, _)| release.minor() == minor && self.accepts(release))
+            .filter(|(release, _)| release.minor() == Some(minor) && self.accepts(release))
             .max()
             .map(|(_, tag)| tag.as_str())
     }
@@ -119,14 +143,6 @@ impl System {
     pub(crate) fn accepts(&self, release: &Release) -> bool {
         parse_version(&self.kairos).is_none_or(|own| release.kairos >= own)
             && release.kubernetes >= self.kubernetes
-    }
-
-    /// Returns the release that the system runs, unless its version is not that of a release.
-    pub(crate) fn release(&self) -> Option<Release> {
-        Some(Release {
-            kairos: parse_version(&self.kairos)?,
-            kubernetes: self.kubernetes.clone(),
-        })
     }
 
     /// Returns a key that is equal for all systems that the same images fit, such as `hadron
@@ -163,14 +179,15 @@ impl System {
     }
 }
 
-/// Returns `true` if a tag has the form that Kairos publishes, for any system.
-pub(crate) fn is_published(tag: &str) -> bool {
-    let parts: Vec<&str> = tag.split('-').collect();
-    parts.windows(4).any(|parts| {
-        matches!(
-            parts,
-            ["standard" | "core", "amd64" | "arm64" | "riscv64", ..]
-        )
+/// Returns the position of `-standard-ARCHITECTURE` or `-core-ARCHITECTURE` in a tag, as Kairos and
+/// its factory workflow write them.
+pub(crate) fn variant_start(tag: &str) -> Option<usize> {
+    ["-standard-", "-core-"].iter().find_map(|variant| {
+        let (before, after) = tag.split_once(variant)?;
+        let architecture = after.split('-').next()?;
+        ["amd64", "arm64", "riscv64"]
+            .contains(&architecture)
+            .then_some(before.len())
     })
 }
 
@@ -182,7 +199,7 @@ pub(crate) fn uses_trusted_boot(node: &Node) -> bool {
 }
 
 /// Parses a version such as `v4.7.0`.
-fn parse_version(version: &str) -> Option<Version> {
+pub(crate) fn parse_version(version: &str) -> Option<Version> {
     let numbers: Version = version
         .strip_prefix('v')?
         .split('.')

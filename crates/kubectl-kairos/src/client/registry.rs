@@ -2,6 +2,7 @@
 //! client honors `HTTPS_PROXY`, `NO_PROXY` and the CA certificates of the system.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -11,12 +12,13 @@ use docker_credential::{
     CredentialRetrievalError, DockerCredential, get_credential, get_podman_credential,
 };
 use oci_client::client::{Certificate, CertificateEncoding, ClientConfig, ClientProtocol};
-use oci_client::errors::OciDistributionError;
+use oci_client::errors::{OciDistributionError, OciErrorCode};
 use oci_client::secrets::RegistryAuth;
 use oci_client::{Client, Reference};
 use operator_runtime::names::truncate;
 use tokio::time::timeout;
 
+use crate::build::tags::PUBLISHER;
 use crate::output::text::one_line;
 
 /// Timeout of one request, including authentication.
@@ -71,6 +73,11 @@ impl Registry {
         format!("{}/{repository}", self.prefix)
     }
 
+    /// Returns `true` if this is where Kairos publishes its images, and not a mirror.
+    pub(crate) fn is_publisher(&self) -> bool {
+        self.prefix == PUBLISHER
+    }
+
     /// Returns all tags of a repository.
     pub(crate) async fn tags(&self, repository: &str) -> anyhow::Result<Vec<String>> {
         let image = self.image(repository);
@@ -91,6 +98,18 @@ impl Registry {
         send(Box::pin(request), host, &login)
             .await
             .with_context(failed)
+    }
+
+    /// Like [`Self::digest`], but returns `None` if the registry answers that it has no such tag.
+    pub(crate) async fn find_digest(
+        &self,
+        repository: &str,
+        tag: &str,
+    ) -> anyhow::Result<Option<String>> {
+        match self.digest(repository, tag).await {
+            Err(error) if matches!(error.downcast_ref(), Some(Refusal::NotFound(_))) => Ok(None),
+            found => found.map(Some),
+        }
     }
 
     async fn read_pages(&self, reference: &Reference) -> anyhow::Result<Vec<String>> {
@@ -126,8 +145,51 @@ async fn send<T>(
         .await
         .ok()
         .with_context(|| format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))?
-        .map_err(|error| explain(error, host, login))
+        .map_err(|error| {
+            let refusal = Refusal::classify(&error);
+            let explained = explain(error, host, login);
+            match refusal {
+                Some(refusal) => refusal(explained.to_string()).into(),
+                None => explained,
+            }
+        })
 }
+
+/// The error of a registry that works, but does not give what was asked for. Contains the message.
+#[derive(Debug)]
+pub(crate) enum Refusal {
+    NotFound(String),
+    Denied(String),
+}
+
+impl Refusal {
+    /// Returns the variant for an error, or `None` if the registry or the network has failed.
+    fn classify(error: &OciDistributionError) -> Option<fn(String) -> Self> {
+        use OciDistributionError as Error;
+        use OciErrorCode as Code;
+        match error {
+            Error::ServerError { code: 404, .. } => Some(Self::NotFound),
+            Error::ServerError { code: 403, .. }
+            | Error::UnauthorizedError { .. }
+            | Error::AuthenticationFailure(_) => Some(Self::Denied),
+            Error::RegistryError { envelope, .. } => match envelope.errors.first()?.code {
+                Code::ManifestUnknown | Code::NameUnknown | Code::NotFound => Some(Self::NotFound),
+                Code::Denied | Code::Unauthorized => Some(Self::Denied),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::NotFound(message) | Self::Denied(message)) = self;
+        formatter.write_str(message)
+    }
+}
+
+impl std::error::Error for Refusal {}
 
 /// What `docker login` or `podman login` has stored for a registry.
 enum Login {
@@ -228,8 +290,8 @@ pub(crate) mod tests {
     use super::*;
     use crate::testing;
 
-    /// Starts a registry that requires a token and returns one tag per page. Returns its URL and a
-    /// log of the requests.
+    /// Starts a registry that requires a token and returns one tag per page. Its approved release
+    /// is v4.7.0. Returns its URL and a log of the requests.
     pub(crate) async fn registry(tags: &'static [&str]) -> (String, Arc<Mutex<Vec<String>>>) {
         let requests = Arc::new(Mutex::new(Vec::new()));
         let log = Arc::clone(&requests);
@@ -238,6 +300,11 @@ pub(crate) mod tests {
             log.lock().unwrap().push(path.to_owned());
             if path == "/auth?scope=repository%3Akairos%2Fhadron%3Apull&service=our+registry" {
                 return ("200 OK".to_owned(), r#"{"token": "t"}"#.to_owned());
+            }
+            if path.contains("kairos-init") {
+                let body = r#"{"name": "kairos-init", "tags": ["v4.7.0"], "token": "t"}"#;
+                let head = "200 OK\r\ndocker-content-digest: sha256:1";
+                return (head.to_owned(), body.to_owned());
             }
             if !request
                 .to_lowercase()

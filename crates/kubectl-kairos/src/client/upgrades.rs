@@ -139,7 +139,7 @@ async fn only(
         .chain(
             node_ops
                 .iter()
-                .map(|op| (op.to_string(), op.namespace().to_owned())),
+                .map(|node_op| (node_op.to_string(), node_op.namespace().to_owned())),
         )
         .collect();
     // A forgotten NodeOp must not start to run its command without being named.

@@ -9,7 +9,9 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 
 use crate::build::rbac::Permissions;
-use crate::build::tags::{PUBLISHER, System};
+use crate::build::tags::{HADRON, PUBLISHER, System};
+use crate::build::versions::{self, Reading};
+use crate::client::approval::{approved_version, unknown_approval};
 use crate::client::connection::Connection;
 use crate::client::registry::Registry;
 use crate::flags::ConnectionFlags;
@@ -52,7 +54,7 @@ enum Minor {
 struct Search {
     /// Nodes, Kubernetes version and image.
     found: Vec<[String; 3]>,
-    /// Why there is no image for some nodes. Never empty if `found` is.
+    /// Why there is no image for some nodes, and warnings. Never empty if `found` is.
     missing: Vec<String>,
 }
 
@@ -86,7 +88,12 @@ async fn search(nodes: &[Node], registry: &Registry, wanted: Option<Minor>) -> S
                     registry.image(flavor)
                 ));
             }
-            Ok(tags) => drop(tags_by_flavor.insert(flavor, tags)),
+            Ok(mut tags) => {
+                if flavor == HADRON {
+                    missing.extend(remove_unapproved(registry, &mut tags).await);
+                }
+                tags_by_flavor.insert(flavor, tags);
+            }
             Err(why) => missing.push(format!("{why:#}")),
         }
     }
@@ -115,6 +122,20 @@ async fn search(nodes: &[Node], registry: &Registry, wanted: Option<Minor>) -> S
         }
     }
     Search { found, missing }
+}
+
+/// Removes the releases that are newer than the approved one. Returns a warning if that one is not
+/// known.
+async fn remove_unapproved(registry: &Registry, tags: &mut Vec<String>) -> Option<String> {
+    let approved = match approved_version(registry).await {
+        Ok(Some(approved)) => approved,
+        Ok(None) => return Some(unknown_approval(registry)),
+        Err(error) => return Some(format!("warning: {error:#}")),
+    };
+    tags.retain(|tag| {
+        matches!(versions::read(tag), Reading::Version(tag) if tag.release.kairos <= approved)
+    });
+    None
 }
 
 /// Prints the newest images. Fails with the reasons if there are none.
@@ -156,6 +177,7 @@ mod tests {
             "v0.6.3-standard-amd64-generic-v4.4.0-k3s-v1.37.1-k3s1",
             "v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1",
             "v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.36.5-k3s1",
+            "v0.6.3-standard-amd64-generic-v4.8.0-k3s-v1.36.5-k3s1",
         ])
         .await;
         let hadron = |name, kubernetes| node(name, ["hadron", "v0.5.1"], "v4.3.0", kubernetes);

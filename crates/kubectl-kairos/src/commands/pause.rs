@@ -12,6 +12,7 @@ use crate::flags::ConnectionFlags;
 use crate::output::terminal::{note, print};
 use crate::state::gitops;
 use crate::state::operation::{Kind, Operation};
+use crate::state::updates::UpdateRecord;
 
 /// RBAC permissions of both commands.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -93,7 +94,13 @@ pub(crate) async fn run(
             Value::Null
         }
     };
-    let patch = json!({"spec": {"paused": paused}});
+    let mut patch = json!({"spec": {"paused": paused}});
+    // From now on, the pause is the administrator's, and `upgrade --latest` must not end it.
+    let mut record = UpdateRecord::from_upgrade(&operation);
+    if record.paused {
+        record.paused = false;
+        patch["metadata"] = json!({"annotations": record.annotations()});
+    }
     connection.patch(&operation, &patch).await?;
     print(&[format!("{operation} {}", describe(&operation, action))])?;
     if matches!(action, Action::Pause) && !is_paused && gitops::has_set_paused(&metadata) {

@@ -11,10 +11,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, anyhow};
 use api_types::agent::OverridableCheck;
 use api_types::conditions::Reason;
+use api_types::names::ANNOTATION_RETRY_NODES;
 use api_types::nodeop::digest_in;
 use api_types::nodeopupgrade::UpgradePhase;
 use api_types::rollout::Preview;
 use api_types::{NodeOp, NodeOpUpgrade};
+use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
 use kube::{Api, Resource as _, ResourceExt as _};
 use oci_client::Reference;
@@ -30,6 +32,7 @@ use crate::client::find;
 use crate::client::follow::Follower;
 use crate::client::upgrades::PREVIEW_PREFIX;
 use crate::client::watch::watch;
+use crate::commands::retry;
 use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
 use crate::output::terminal;
 use crate::output::text::duration;
@@ -38,8 +41,9 @@ use crate::render::progress::Verbosity;
 use crate::state::gitops;
 use crate::state::object::ObjectKind;
 use crate::state::operation::{Kind, Operation};
+use crate::state::updates::UpdateRecord;
 
-use latest::{Choice, LatestFlags};
+use latest::{Action, LatestFlags};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -139,19 +143,18 @@ impl UpgradeArguments {
     }
 }
 
-/// Parses the image argument, and rejects what is more likely a subcommand or the name of an
-/// object. Any new image starts an attempt, so a typo would delete the logs of the previous
-/// attempt.
+/// Parses the image argument. It needs a tag or a digest, because a subcommand, a file and the name
+/// of an object are valid images without one. Any new image starts an attempt, so such a mistake
+/// would delete the logs of the previous attempt.
 fn image_argument(text: &str) -> anyhow::Result<String> {
-    let names_object = text.split_once('/').is_some_and(|(kind, _)| {
-        let kind = kind
-            .trim_end_matches(".operator.kairos.io")
-            .trim_end_matches('s');
-        ["node", "nodeop", "nodeopupgrade"].contains(&kind) && !text.contains(':')
-    });
     // The parser does not know registries with an IPv6 address.
     let is_valid = text.starts_with('[') || text.parse::<Reference>().is_ok();
-    let is_image = text.contains(['/', ':']) && is_valid && !names_object;
+    // Both a tag and a digest have a colon.
+    let is_image = is_valid
+        && text
+            .rsplit('/')
+            .next()
+            .is_some_and(|last| last.contains(':'));
     anyhow::ensure!(
         is_image || from_build::artifact_name(text).is_some(),
         "expected REGISTRY/REPOSITORY:TAG or osartifact/NAME. `kubectl kairos --help` lists the \
@@ -231,25 +234,11 @@ pub(crate) async fn run(
     };
     let connection = Connection::open(flags, permissions).await?;
     let name = arguments.name();
-    let existing = find_upgrade(&connection, arguments, &requested).await?;
-    if arguments.is_latest() {
-        match choose_latest(&connection, arguments, existing.as_ref(), &requested).await? {
-            Choice::Set(image) => requested["image"] = json!(image),
-            Choice::Keep(why) => {
-                let outcome = existing.map_or("not created", |_| "unchanged");
-                terminal::print(&[
-                    format!("nodeopupgrade/{name} {outcome}"),
-                    format!("  {why}"),
-                ])?;
-                return Ok(ExitCode::SUCCESS);
-            }
+    if let Some(upgrade) = find_upgrade(&connection, arguments, &requested).await? {
+        if arguments.is_latest() {
+            return update(flags, &connection, arguments, &upgrade, requested).await;
         }
-        if print_dry_run(flags, arguments, &requested)? {
-            return Ok(ExitCode::SUCCESS);
-        }
-    }
-    if let Some(upgrade) = existing {
-        return edit_upgrade(&connection, arguments, &upgrade, &requested).await;
+        return edit_upgrade(&connection, arguments, &upgrade, &requested, None).await;
     }
     let manifest = node_op_upgrade(arguments, requested.clone(), None);
     if arguments.preview {
@@ -302,41 +291,96 @@ async fn find_upgrade(
         "there is no nodeopupgrade/{name} in namespace {}. Create it first.",
         connection.namespace()
     );
-    if arguments.name.is_none() {
-        others::ensure_none(connection, arguments, &requested["nodeSelector"]).await?;
-    }
+    others::ensure_none(connection, arguments, &requested["nodeSelector"]).await?;
+    // The labels of a node do not say whether it runs a published image, or one built from that.
+    anyhow::ensure!(
+        !arguments.is_latest(),
+        "there is no nodeopupgrade/{name} in namespace {}, so --latest has no image to follow. \
+         Name an image once, with {}.",
+        connection.namespace(),
+        connection.command("kubectl kairos upgrade IMAGE")
+    );
     Ok(None)
 }
 
-async fn choose_latest(
+/// Carries out `--latest`.
+async fn update(
+    flags: &ConnectionFlags,
     connection: &Connection,
     arguments: &UpgradeArguments,
-    existing: Option<&Operation>,
-    requested: &Value,
-) -> anyhow::Result<Choice> {
-    let Some(upgrade) = existing else {
-        return latest::for_nodes(connection, &arguments.latest, &requested["nodeSelector"]).await;
-    };
+    upgrade: &Operation,
+    mut requested: Value,
+) -> anyhow::Result<ExitCode> {
     // Check this even if there is no newer image, so that a scheduled job fails at its first run.
     if !arguments.preview {
         ensure_unmanaged(connection, upgrade).await?;
     }
-    let spec = edit::edited_spec(&upgrade.spec, requested);
-    latest::for_upgrade(
+    let selector = &edit::edited_spec(&upgrade.spec, &requested)["nodeSelector"];
+    let now = Timestamp::now();
+    let plan = latest::plan(
         connection,
         &arguments.latest,
         upgrade,
-        &spec["nodeSelector"],
+        selector,
+        &terminal::note,
+        now,
     )
-    .await
+    .await?;
+    let is_trial = arguments.preview || arguments.dry_run.is_set();
+    let report = |outcome: &str| {
+        let mut lines = vec![format!("{upgrade} {outcome}")];
+        lines.extend(plan.reasons.iter().map(|reason| format!("  {reason}")));
+        terminal::print(&lines)
+    };
+    let mut patch = json!({"metadata": {"annotations": plan.record.annotations()}});
+    let mut exit_code = ExitCode::SUCCESS;
+    match &plan.action {
+        Action::Keep => report("unchanged")?,
+        Action::Retry if is_trial => report("would be retried")?,
+        Action::Pause if is_trial => report("would be paused")?,
+        Action::Retry => {
+            patch["metadata"]["annotations"][ANNOTATION_RETRY_NODES] = json!(retry::value(upgrade));
+            latest::patch_unless_changed(connection, upgrade, patch).await?;
+            report("retried")?;
+            if !arguments.detach {
+                return watch(connection, KIND, upgrade.name()).await;
+            }
+        }
+        Action::Pause => {
+            patch["spec"] = json!({"paused": true});
+            latest::patch_unless_changed(connection, upgrade, patch).await?;
+            report("paused")?;
+        }
+        Action::Set(image) | Action::Resume(image) => {
+            for reason in &plan.reasons {
+                terminal::note(reason);
+            }
+            requested["image"] = json!(image);
+            if matches!(plan.action, Action::Resume(_)) {
+                requested["paused"] = json!(false);
+            }
+            if !print_dry_run(flags, arguments, &requested)? {
+                let record = Some(&plan.record);
+                exit_code =
+                    edit_upgrade(connection, arguments, upgrade, &requested, record).await?;
+            }
+            // A watch or a preview has a result of its own.
+            if !arguments.detach {
+                return Ok(exit_code);
+            }
+        }
+    }
+    plan.error
+        .map_or(Ok(exit_code), |error| Err(anyhow!(error)))
 }
 
-/// Makes or previews the edit of an existing upgrade.
+/// Makes or previews the edit of an existing upgrade. With `--latest`, it also stores `record`.
 async fn edit_upgrade(
     connection: &Connection,
     arguments: &UpgradeArguments,
     upgrade: &Operation,
     requested: &Value,
+    record: Option<&UpdateRecord>,
 ) -> anyhow::Result<ExitCode> {
     let spec = edit::edited_spec(&upgrade.spec, requested);
     let patch = difference(&upgrade.spec, &spec);
@@ -348,7 +392,9 @@ async fn edit_upgrade(
         Some(patch) => {
             ensure_unmanaged(connection, upgrade).await?;
             edit::ensure_nodes_stay(upgrade, &spec, nodes.as_deref())?;
-            if arguments.is_latest() {
+            if let Some(record) = record {
+                let metadata = json!({"annotations": record.annotations()});
+                let patch = json!({"metadata": metadata, "spec": patch});
                 latest::patch_unless_changed(connection, upgrade, patch).await?;
             } else {
                 let patch = json!({"metadata": {"uid": upgrade.metadata.uid}, "spec": patch});
@@ -637,13 +683,19 @@ mod tests {
             "quay.io/kairos/hadron:v4.7.0-k3s-v1.37.2+k3s1",
             "os:stable@sha256:DIGEST",
             "./upgrade.yaml",
+            "upgrades/kairos.yaml",
+            "cronjob/kairos-auto-update",
+            "quay.io/kairos/hadron",
+            "10.0.0.1:5000/os",
+            "[fd00::1]:5000/os",
         ] {
             assert!(!is_accepted(slip), "{slip}");
         }
         let pinned = format!("10.0.0.1:5000/os:stable@sha256:{}", "0".repeat(64));
         for image in [
             "os:1",
-            "team/os",
+            "team/os:latest",
+            &pinned.replace(":stable", ""),
             "nodes/os:1",
             "OSArtifact/a",
             "[fd00::1]:5000/os:1",

@@ -248,7 +248,8 @@ mod tests {
         };
         let warning =
             Severity::Warning.paint("The node boots an unverified one at its next reboot.");
-        let expected = ["The node boots", "an unverified …"].map(|l| Severity::Warning.paint(l));
+        let expected =
+            ["The node boots", "an unverified …"].map(|line| Severity::Warning.paint(line));
         assert_eq!(wrap.lines(&warning), expected);
     }
 

@@ -121,9 +121,9 @@ tests:
     exp_alerts: &auto-update
     - exp_labels: {severity: warning, cluster: site, namespace: kairos-operator}
       exp_annotations:
-        summary: Automatic updates have stopped
+        summary: Automatic updates have stopped or keep failing
         description: >-
-          The CronJob kairos-operator/kairos-auto-update of site has not succeeded for three runs, so the nodes get no
+          The CronJob kairos-operator/kairos-auto-update of site has not succeeded for three runs, so the nodes may get no
           new release. The log of its last Pod says why.
         runbook_url: docs/runbooks/upgrade.md#kairosautoupdatefailing
   - {eval_time: 355m, alertname: KairosAutoUpdateFailing, exp_alerts: *auto-update}

@@ -2,6 +2,7 @@
 //! fails whenever further updates need an administrator.
 
 mod choose;
+mod plan;
 #[cfg(test)]
 mod tests;
 
@@ -9,25 +10,29 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, bail, ensure};
 use api_types::nodeop::digest_in;
+use k8s_openapi::jiff::Timestamp;
 use oci_client::Reference;
 use serde_json::{Value, json};
 
 use crate::build::explain::Conflict;
 use crate::build::rbac::Permissions;
-use crate::build::tags::{PUBLISHER, is_published};
+use crate::build::tags::Version;
+use crate::build::versions::{self, Reading};
+use crate::client::approval::{approved_version, unknown_approval};
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::registry::Registry;
 use crate::state::operation::Operation;
 
-pub(super) use choose::Choice;
-use choose::Selection;
+use choose::{Channel, split_image};
+pub(super) use plan::{Action, Plan};
+use plan::{Offer, Stage, Tried};
 
 /// RBAC permissions of the command with `--latest`.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "upgrade-latest",
     rules: &[
-        ("nodeopupgrades.operator.kairos.io", "create get list patch"),
+        ("nodeopupgrades.operator.kairos.io", "get list patch"),
         ("nodes", "list"),
     ],
 };
@@ -38,13 +43,13 @@ const MAX_PATCHES: usize = 5;
 /// `--latest`, and where it looks for images.
 #[derive(Debug, clap::Args)]
 pub(super) struct LatestFlags {
-    /// Instead of IMAGE, take the newest release with the same Kairos major and Kubernetes minor
-    /// version. For your own image, take the current digest of its tag.
+    /// Instead of IMAGE, give an existing upgrade the release that follows its image: the highest
+    /// tag with the same major and Kubernetes minor version, or the current digest of a tag such as
+    /// stable.
     #[arg(long, conflicts_with = "image")]
     latest: bool,
     /// With --latest, the registry and path to query. Prefix it with http:// if it has no TLS.
-    /// Defaults to that of spec.image, which keeps its repository in any case, and for a new
-    /// upgrade to quay.io/kairos.
+    /// Defaults to that of spec.image, which keeps its repository in any case.
     #[arg(long, value_name = "REGISTRY", conflicts_with = "image")]
     registry: Option<String>,
     /// With --latest, a PEM file with CA certificates to trust in addition to those of the system.
@@ -73,83 +78,225 @@ impl LatestFlags {
     }
 }
 
-/// Chooses the image of a new upgrade, by what its nodes run.
-pub(super) async fn for_nodes(
-    connection: &Connection,
-    flags: &LatestFlags,
-    node_selector: &Value,
-) -> anyhow::Result<Choice> {
-    let selection = Selection::new(&connection.nodes().await?, node_selector)?;
-    let current = selection.oldest_release()?;
-    let registry = flags.registry_or(PUBLISHER)?;
-    let tags = registry.tags(selection.flavor()).await?;
-    selection.next_release(&registry.image(selection.flavor()), &current, &tags, &[])
-}
-
-/// Chooses the next image of an existing upgrade.
-pub(super) async fn for_upgrade(
+/// Decides what to do with an upgrade, and gives `note` the lines that say how its tag was read.
+pub(super) async fn plan(
     connection: &Connection,
     flags: &LatestFlags,
     upgrade: &Operation,
     node_selector: &Value,
-) -> anyhow::Result<Choice> {
-    let status = connection.command(&format!("kubectl kairos status {}", upgrade.name()));
-    choose::ensure_healthy(upgrade, &status)?;
-    if choose::is_in_progress(upgrade) {
-        let resume = connection.command(&format!("kubectl kairos resume {}", upgrade.name()));
-        ensure!(
-            upgrade.spec["paused"] != true,
-            "{upgrade} was paused after it had started a node. It gets no newer image until it has \
-             finished. Run {resume}."
-        );
-        return Ok(Choice::Keep(
-            "It has started a node, and has to finish first.".to_owned(),
-        ));
+    note: &dyn Fn(&str),
+    now: Timestamp,
+) -> anyhow::Result<Plan> {
+    let command =
+        |verb: &str| connection.command(&format!("kubectl kairos {verb} {}", upgrade.name()));
+    let stage = Stage::from_upgrade(upgrade, command)?;
+    let offer = if stage == Stage::InProgress {
+        Offer::Nothing("It has started a node, and has to finish first.".to_owned())
+    } else {
+        let source = Source::new(flags, upgrade, stage, note)?;
+        source.offer(connection, node_selector).await?
+    };
+    Ok(plan::decide(upgrade, stage, offer, &command("status"), now))
+}
+
+/// The repository of an upgrade's image.
+struct Source<'a> {
+    upgrade: &'a Operation,
+    stage: Stage,
+    registry: Registry,
+    /// The last part of the repository, which is looked up in `registry`.
+    name: String,
+    /// The repository as `spec.image` has it.
+    repository: &'a str,
+    tag: &'a str,
+    note: &'a dyn Fn(&str),
+}
+
+impl<'a> Source<'a> {
+    fn new(
+        flags: &LatestFlags,
+        upgrade: &'a Operation,
+        stage: Stage,
+        note: &'a dyn Fn(&str),
+    ) -> anyhow::Result<Self> {
+        let image = upgrade.image();
+        let (repository, tag) = split_image(image)?;
+        // Adds the registry to a short name.
+        let parsed: Reference = repository
+            .parse()
+            .with_context(|| format!("failed to parse the image {image}"))?;
+        let full_name = format!("{}/{}", parsed.registry(), parsed.repository());
+        let (prefix, name) = full_name.rsplit_once('/').unwrap_or_default();
+        Ok(Self {
+            upgrade,
+            stage,
+            registry: flags.registry_or(prefix)?,
+            name: name.to_owned(),
+            repository,
+            tag,
+            note,
+        })
     }
-    let image = upgrade.spec["image"].as_str().unwrap_or_default();
-    let (repository, tag) = choose::split_image(image)?;
-    // Adds the registry to a short name.
-    let parsed: Reference = repository
-        .parse()
-        .with_context(|| format!("failed to parse the image {image}"))?;
-    let full_name = format!("{}/{}", parsed.registry(), parsed.repository());
-    let (prefix, name) = full_name.rsplit_once('/').unwrap_or_default();
-    let registry = flags.registry_or(prefix)?;
-    if !is_published(tag) {
-        let digest = registry.digest(name, tag).await?;
-        return choose::next_digest(upgrade, &format!("{repository}:{tag}"), &digest);
-    }
-    let selection = Selection::new(&connection.nodes().await?, node_selector)?;
-    let current = selection.release_in(tag)?;
-    let tags = registry.tags(name).await?;
-    match selection.next_release(repository, &current, &tags, &upgrade.status.history)? {
-        // Keep naming a digest, because an admission policy may require it.
-        Choice::Set(next) if digest_in(image).is_some() => {
-            let (_, tag) = choose::split_image(&next)?;
-            Ok(Choice::Set(format!(
-                "{next}@{}",
-                registry.digest(name, tag).await?
-            )))
+
+    async fn offer(&self, connection: &Connection, node_selector: &Value) -> anyhow::Result<Offer> {
+        let tag = self.tag;
+        match versions::read(tag) {
+            Reading::Unordered => bail!(
+                "the tag {tag} has a commit, a date or a build number, so no later tag can be \
+                 recognized. Push a tag such as 1.4.2, 2026.7.1 or stable, and upgrade to it once \
+                 by hand."
+            ),
+            Reading::Moving => {
+                (self.note)(&format!(
+                    "The tag {tag} has no version X.Y.Z. Following its digest."
+                ));
+                self.follow_digest().await
+            }
+            Reading::Version(current) => {
+                let mut channel = Channel::new(self.repository, tag, current);
+                if channel.has_kairos_form() {
+                    channel.fit_to(&connection.nodes().await?, node_selector)?;
+                }
+                (self.note)(&channel.describe());
+                self.follow_versions(&channel).await
+            }
         }
-        choice => Ok(choice),
+    }
+
+    async fn follow_versions(&self, channel: &Channel<'_>) -> anyhow::Result<Offer> {
+        let tags = self.registry.tags(&self.name).await?;
+        let approved = self.approved(channel, &tags).await?;
+        let tried = Tried::from_upgrade(self.upgrade);
+        let next = channel.next_release(&tags, &tried, approved.as_ref());
+        if let Ok(Offer::Newer(next)) = &next {
+            // Keep naming a digest, because an admission policy may require it.
+            if digest_in(self.upgrade.image()).is_none() {
+                return Ok(Offer::Newer(next.clone()));
+            }
+            let digest = self
+                .registry
+                .digest(&self.name, split_image(next)?.1)
+                .await?;
+            return Ok(Offer::Newer(format!("{next}@{digest}")));
+        }
+        if self.is_withdrawn(&tags).await? {
+            return Ok(self.withdrawal().await);
+        }
+        let nothing_newer = next?;
+        if channel.follows_rebuilds()
+            && let Some(current) = plan::current_digest(self.upgrade)
+            && let Some(digest) = self.registry.find_digest(&self.name, self.tag).await?
+            && digest != current
+        {
+            return Ok(self.moved_to(&digest).await);
+        }
+        Ok(nothing_newer)
+    }
+
+    /// Returns the version that Kairos has approved, if that decides among these tags.
+    async fn approved(
+        &self,
+        channel: &Channel<'_>,
+        tags: &[String],
+    ) -> anyhow::Result<Option<Version>> {
+        let highest = match channel.higher_version(tags) {
+            Some(highest) if channel.needs_approval() => highest,
+            _ => return Ok(None),
+        };
+        // A mirror that has only selected releases may never get the approved one. And a lower
+        // major version means that the repository is no mirror, or that its kairos-init is stale.
+        let approved = approved_version(&self.registry).await?.filter(|approved| {
+            self.registry.is_publisher()
+                || *approved <= highest && approved.first() >= channel.major().as_ref()
+        });
+        if approved.is_none() {
+            (self.note)(&unknown_approval(&self.registry));
+        }
+        Ok(approved)
+    }
+
+    async fn follow_digest(&self) -> anyhow::Result<Offer> {
+        let tagged = format!("{}:{}", self.repository, self.tag);
+        let Some(digest) = self.registry.find_digest(&self.name, self.tag).await? else {
+            let tags = self.registry.tags(&self.name).await?;
+            ensure!(
+                self.is_withdrawn(&tags).await?,
+                "{} has no tag {}. Push that tag, or check --registry.",
+                self.registry.image(&self.name),
+                self.tag
+            );
+            return Ok(self.withdrawal().await);
+        };
+        if plan::current_digest(self.upgrade) == Some(&digest) {
+            return Ok(Offer::Nothing(format!("{tagged} is still {digest}.")));
+        }
+        Ok(self.moved_to(&digest).await)
+    }
+
+    /// Returns what it means that the tag names another image than the upgrade's.
+    async fn moved_to(&self, digest: &str) -> Offer {
+        let next = format!("{}:{}@{digest}", self.repository, self.tag);
+        if !Tried::from_upgrade(self.upgrade).has_digest(digest) {
+            Offer::Newer(next)
+        } else if self.stage.heeds_withdrawal(self.upgrade) {
+            self.withdrawal().await
+        } else {
+            Offer::Nothing(Tried::explain(&next))
+        }
+    }
+
+    /// Returns `true` if the upgrade would install a tag that was deleted. The registry has to say
+    /// so twice. A pull-through cache lists only the tags that it has cached, and a registry that
+    /// has lost its storage, or a misrouted proxy, finds no tag at all.
+    async fn is_withdrawn(&self, tags: &[String]) -> anyhow::Result<bool> {
+        Ok(self.stage.heeds_withdrawal(self.upgrade)
+            && !tags.is_empty()
+            && !tags.iter().any(|tag| tag == self.tag)
+            && self
+                .registry
+                .find_digest(&self.name, self.tag)
+                .await?
+                .is_none())
+    }
+
+    /// Returns the withdrawal, with the image to return to. That image gets its digest only if its
+    /// tag may have moved: a node that has recorded no digest is skipped for a tag, but would be
+    /// rebooted for a digest.
+    async fn withdrawal(&self) -> Offer {
+        let Some(entry) = plan::preceding_attempt(self.upgrade) else {
+            return Offer::Withdrawn { previous: None };
+        };
+        let mut image = entry.image.clone();
+        if digest_in(&image).is_none()
+            && let Some(digest) = &entry.digest
+            && let Ok((repository, tag)) = split_image(&entry.image)
+            && repository == self.repository
+            && self.registry.digest(&self.name, tag).await.ok().as_ref() != Some(digest)
+        {
+            image = format!("{image}@{digest}");
+        }
+        Offer::Withdrawn {
+            previous: Some(image),
+        }
     }
 }
 
-/// Patches the spec, unless the upgrade was edited, or has started or failed, since it was read.
+/// Applies a merge patch, unless the upgrade was edited, or has started or failed, since it was
+/// read.
 pub(super) async fn patch_unless_changed(
     connection: &Connection,
     read: &Operation,
-    spec: &Value,
+    mut patch: Value,
 ) -> anyhow::Result<()> {
     let mut version = read.metadata.resource_version.clone();
     for _ in 0..MAX_PATCHES {
-        let patch = json!({"metadata": {"resourceVersion": version}, "spec": spec});
+        patch["metadata"]["resourceVersion"] = json!(version);
         match connection.patch(read, &patch).await {
             Err(error) if error.is::<Conflict>() => {}
             result => return result,
         }
         let current = find::operation(connection, &read.to_string()).await?;
-        if choose::has_changed(read, &current) {
+        if plan::has_changed(read, &current) {
             break;
         }
         version = current.metadata.resource_version;

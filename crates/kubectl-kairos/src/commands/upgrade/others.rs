@@ -17,7 +17,9 @@ use crate::state::operation::Kind;
 /// Maximum number of upgrades in the error. A cluster may have one for each past version.
 const MAX_SHOWN: usize = 5;
 
-/// Fails if an upgrade may select the same nodes as this `nodeSelector`.
+/// Fails if an upgrade may select the same nodes as this `nodeSelector`. A new `--name` asks for a
+/// separate upgrade. But if an upgrade in another namespace has that name, the user has more likely
+/// forgotten `--namespace`.
 pub(super) async fn ensure_none(
     connection: &Connection,
     arguments: &UpgradeArguments,
@@ -26,6 +28,9 @@ pub(super) async fn ensure_none(
     let mut others = upgrades::list(connection, Scope::Cluster).await?;
     others
         .retain(|other| selector::may_overlap(node_selector, &other.data["spec"]["nodeSelector"]));
+    if let Some(name) = &arguments.name {
+        others.retain(|other| other.name_any() == *name);
+    }
     let mut lines = Vec::new();
     for other in others.iter().take(MAX_SHOWN) {
         lines.push(advice(connection, arguments, other).await?);
@@ -33,10 +38,15 @@ pub(super) async fn ensure_none(
     if others.len() > MAX_SHOWN {
         lines.push(format!("and {} more", others.len() - MAX_SHOWN));
     }
+    let alternative = if arguments.is_latest() {
+        ""
+    } else {
+        "\nTo create a separate upgrade, without the windows and checks of any other, choose a new \
+         --name."
+    };
     ensure!(
         others.is_empty(),
-        "another upgrade may select the same nodes. Nothing was created.\n  {}\nTo create a \
-         separate upgrade, without the windows and checks of any other, choose a new --name.",
+        "another upgrade may select the same nodes. Nothing was created.\n  {}{alternative}",
         lines.join("\n  ")
     );
     Ok(())

@@ -1,95 +1,22 @@
-//! Whether `--latest` may edit an upgrade, and which image it sets. Pure.
+//! Which of a repository's tags follows the current one. Pure.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, bail, ensure};
-use api_types::conditions::Reason;
-use api_types::nodeop::{NodePhase, NodeReason, digest_in};
-use api_types::nodeopupgrade::{HistoryEntry, UpgradePhase};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use serde_json::Value;
 
+use super::plan::{Offer, Tried};
 use crate::build::selector;
-use crate::build::tags::{HADRON, PUBLISHER, Release, System};
+use crate::build::tags::{HADRON, PUBLISHER, Release, System, Version, variant_start};
+use crate::build::versions::{self, Reading, VersionTag};
 use crate::render::summary::abbreviate_names;
 use crate::state::inventory::kairos_version;
-use crate::state::operation::Operation;
 
-const BY_HAND: &str = "Choose an image with `kubectl kairos images`, and upgrade to it by hand.";
-
-/// What `--latest` does with `spec.image`.
-#[derive(Debug)]
-pub(crate) enum Choice {
-    /// Sets this image.
-    Set(String),
-    /// Changes nothing, for this reason.
-    Keep(String),
-}
-
-/// Fails if the upgrade has failed, because a new image would accept the failure and delete its
-/// logs. Also fails if the status is outdated or was lost in a restore. `status` is the command
-/// that shows the upgrade.
-pub(super) fn ensure_healthy(upgrade: &Operation, status: &str) -> anyhow::Result<()> {
-    ensure!(
-        upgrade.phase().is_some()
-            && upgrade
-                .status
-                .observed_generation
-                .is_none_or(|observed| Some(observed) >= upgrade.metadata.generation),
-        "{upgrade} has changed, and its status is not current yet. Nothing was changed. Run the \
-         command again."
-    );
-    ensure!(
-        upgrade.phase() != Some(UpgradePhase::Failed),
-        "{upgrade} has failed. It gets no newer image until you retry it or set an image by hand. \
-         See {status}."
-    );
-    let conditions = &upgrade.status.conditions;
-    ensure!(
-        !conditions
-            .iter()
-            .any(|condition| condition.reason == Reason::Restored),
-        "{upgrade} was restored without its history, so the newest image may be one that has \
-         failed before. Nothing was changed. Set an image by hand, or retry the upgrade to accept \
-         that."
-    );
-    Ok(())
-}
-
-/// Returns `true` if the upgrade is unfinished, and a node is past its preflight. Preflights do not
-/// count, because they also run while the upgrade waits for a maintenance window.
-pub(super) fn is_in_progress(upgrade: &Operation) -> bool {
-    let status = &upgrade.status;
-    let recovery = status
-        .recovery
-        .iter()
-        .flat_map(|recovery| recovery.nodes.values())
-        .map(|node| (node.phase, node.reason));
-    let has_started = status
-        .node_statuses
-        .values()
-        .map(|node| (node.phase, node.reason))
-        .chain(recovery)
-        .any(|(phase, reason)| match phase {
-            NodePhase::Pending | NodePhase::Preflight => false,
-            NodePhase::Completed => reason != Some(NodeReason::Skipped),
-            NodePhase::Running | NodePhase::Failed => true,
-        });
-    has_started && !upgrade.is_finished()
-}
-
-/// Returns `true` if the upgrade was edited, has failed or is in progress, so that an image chosen
-/// for `read` must not be set. Other status changes, such as a refreshed preview, do not count.
-pub(super) fn has_changed(read: &Operation, current: &Operation) -> bool {
-    let mut metadata = current.metadata.clone();
-    metadata
-        .resource_version
-        .clone_from(&read.metadata.resource_version);
-    metadata != read.metadata
-        || current.phase() == Some(UpgradePhase::Failed)
-        || is_in_progress(current)
-}
+/// The first version of Kairos that is published as Hadron.
+const FIRST_HADRON_MAJOR: u64 = 4;
 
 /// Returns the repository and the tag of an image, as they are written.
 pub(super) fn split_image(image: &str) -> anyhow::Result<(&str, &str)> {
@@ -105,52 +32,279 @@ pub(super) fn split_image(image: &str) -> anyhow::Result<(&str, &str)> {
         })
 }
 
-/// Chooses the next image for a custom image, whose `REPOSITORY:TAG` now has this digest. Fails if
-/// the tag has moved back while the upgrade is still going to install the withdrawn image.
-pub(super) fn next_digest(
-    upgrade: &Operation,
-    tagged: &str,
-    digest: &str,
-) -> anyhow::Result<Choice> {
-    let image = upgrade.spec["image"].as_str().unwrap_or_default();
-    let resolved = upgrade
-        .status
-        .image
-        .as_ref()
-        .filter(|resolved| resolved.name == image);
-    let current = digest_in(image).or_else(|| resolved?.digest.as_deref());
-    if current == Some(digest) {
-        return Ok(Choice::Keep(format!("{tagged} is still {digest}.")));
-    }
-    let next = format!("{tagged}@{digest}");
-    let history = &upgrade.status.history;
-    if !history.iter().any(|entry| digest_of(entry) == Some(digest)) {
-        return Ok(Choice::Set(next));
-    }
-    // If the upgrade is returning to a digest from its history, its image differs from the tag on
-    // purpose, and was not withdrawn.
-    let is_return = history.iter().any(|entry| digest_of(entry) == current);
-    let is_waiting = upgrade.phase().is_some() && !upgrade.is_finished();
-    ensure!(
-        !is_waiting || is_return,
-        "{tagged} has moved back to an earlier image, but {upgrade} is still going to install \
-         {image}. Nothing was changed. If that image was withdrawn, upgrade to {next} by hand."
-    );
-    Ok(tried_before(&next))
+/// The releases that may follow a tag with a version.
+pub(super) struct Channel<'a> {
+    repository: &'a str,
+    tag: &'a str,
+    current: VersionTag,
+    /// Set if the tag has the form that Kairos publishes, and fits the labels of these nodes.
+    nodes: Option<Selection>,
 }
 
-fn digest_of(entry: &HistoryEntry) -> Option<&str> {
-    digest_in(&entry.image).or(entry.digest.as_deref())
+impl<'a> Channel<'a> {
+    /// Returns the channel of the tags with the same pattern.
+    pub(super) fn new(repository: &'a str, tag: &'a str, current: VersionTag) -> Self {
+        Self {
+            repository,
+            tag,
+            current,
+            nodes: None,
+        }
+    }
+
+    /// Returns `true` if the tag has the form of the images with Kubernetes that Kairos publishes,
+    /// so that it can be compared with the labels of nodes.
+    pub(super) fn has_kairos_form(&self) -> bool {
+        variant_start(self.tag).is_some()
+            && self.current.pattern.ends_with("{build}")
+            && !self.current.is_prerelease
+    }
+
+    /// Limits the channel to the releases that fit the selected nodes. Fails if the image comes
+    /// from Kairos and does not fit them. The release file of another image need not match its tag.
+    pub(super) fn fit_to(&mut self, nodes: &[Node], node_selector: &Value) -> anyhow::Result<()> {
+        let fitting = Selection::new(nodes, node_selector).and_then(|selection| {
+            ensure!(
+                selection.system.release_in(self.tag).is_some(),
+                "the tag {} is not a release for the nodes, which run {}. Upgrade once to an image \
+                 for them.",
+                self.tag,
+                selection.system.image_kind()
+            );
+            Ok(selection)
+        });
+        match fitting {
+            Ok(selection) => self.nodes = Some(selection),
+            Err(error) if self.is_from_kairos() => return Err(error),
+            Err(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if the image is in a repository of Kairos, or looks like a mirror of Hadron.
+    fn is_from_kairos(&self) -> bool {
+        self.published_name().is_some() || self.needs_approval()
+    }
+
+    /// Returns the name of the image if it is in a repository of Kairos.
+    fn published_name(&self) -> Option<&str> {
+        self.repository.strip_prefix(PUBLISHER)?.strip_prefix('/')
+    }
+
+    /// Returns `true` if the repository may have releases that Kairos has not approved.
+    pub(super) fn needs_approval(&self) -> bool {
+        self.repository.rsplit('/').next() == Some(HADRON)
+            && variant_start(self.tag).is_some()
+            && self.major() >= Some(FIRST_HADRON_MAJOR)
+    }
+
+    /// Returns `true` if another image under the current tag counts as a release, as after a weekly
+    /// rebuild.
+    pub(super) fn follows_rebuilds(&self) -> bool {
+        self.nodes.is_none() && !self.is_from_kairos()
+    }
+
+    /// Returns the highest version among the tags, if it is higher than the current one.
+    pub(super) fn higher_version(&self, tags: &[String]) -> Option<Version> {
+        let (newest, _) = self.releases(tags).pop_last()?;
+        (newest.kairos > self.current.release.kairos).then_some(newest.kairos)
+    }
+
+    /// Returns the major version of the current tag, unless it is a year.
+    pub(super) fn major(&self) -> Option<u64> {
+        self.current.release.major()
+    }
+
+    /// Says how the tag was read.
+    pub(super) fn describe(&self) -> String {
+        let fitting = match &self.nodes {
+            Some(selection) => format!("the releases for {}", selection.system.image_kind()),
+            None => format!("tags like {}", self.current.pattern),
+        };
+        format!(
+            "The tag {} is read as {}. Following {fitting}, within {}.",
+            self.tag,
+            self.current.release,
+            self.series()
+        )
+    }
+
+    /// Returns the versions that an unattended upgrade keeps: `Kairos 4 with Kubernetes 1.37`.
+    fn series(&self) -> String {
+        let release = &self.current.release;
+        let version = match release.major() {
+            Some(major) if self.is_from_kairos() => format!("Kairos {major}"),
+            Some(major) => format!("version {major}"),
+            None => "any year".to_owned(),
+        };
+        match release.minor() {
+            Some(minor) => format!("{version} with Kubernetes 1.{minor}"),
+            None => version,
+        }
+    }
+
+    fn release_in(&self, tag: &str) -> Option<Release> {
+        match &self.nodes {
+            Some(selection) => selection.system.release_in(tag),
+            None => final_version(tag)
+                .filter(|found| found.pattern == self.current.pattern)
+                .map(|found| found.release),
+        }
+    }
+
+    fn releases<'t>(&self, tags: &'t [String]) -> BTreeMap<Release, &'t String> {
+        tags.iter()
+            .filter_map(|tag| Some((self.release_in(tag)?, tag)))
+            .collect()
+    }
+
+    /// Chooses the release that follows the current one. If Kairos has `approved` a version, only
+    /// that one is chosen, because the registry does not show whether a lower one was approved.
+    /// Fails if there is no such release, and no future release would change that.
+    pub(super) fn next_release(
+        &self,
+        tags: &[String],
+        tried: &Tried,
+        approved: Option<&Version>,
+    ) -> anyhow::Result<Offer> {
+        let repository = self.repository;
+        let current = &self.current.release;
+        let releases = self.releases(tags);
+        let tried: Vec<Release> = tried
+            .tags()
+            .filter_map(|tag| self.release_in(tag))
+            .collect();
+        let (newer, unapproved): (Vec<&Release>, Vec<&Release>) = releases
+            .keys()
+            .filter(|release| {
+                release.is_in_series_of(current)
+                    && release.kubernetes >= current.kubernetes
+                    && (*release > current || *release == current && self.current.is_prerelease)
+            })
+            .partition(|release| {
+                approved
+                    .is_none_or(|approved| [approved, &current.kairos].contains(&&release.kairos))
+            });
+        let image = |release: &Release| format!("{repository}:{}", releases[release]);
+        if let Some(next) = newer
+            .iter()
+            .rfind(|release| !tried.contains(release) && self.node_ahead_of(release).is_none())
+        {
+            return Ok(Offer::Newer(image(next)));
+        }
+
+        // No release can be set. Succeed only if a future release can fix that, and otherwise tell
+        // the administrator what to do.
+        let newest = newer.last().copied();
+        if let Some(release) = newest
+            && let Some(node) = self.node_ahead_of(release)
+        {
+            bail!(
+                "{} would downgrade {node}. Upgrade by hand to an image that is as new as that \
+                 node.",
+                image(release)
+            );
+        }
+        ensure!(
+            !releases.is_empty() || tags.iter().any(|tag| tag == self.tag),
+            "{repository} has no release like {}. Check --registry.",
+            self.tag
+        );
+        let series = self.series();
+        if let Some(tag) = self.successor(tags, newest.unwrap_or(current), approved) {
+            let caution = if self.is_from_kairos() {
+                ""
+            } else {
+                " Check its Kubernetes version first."
+            };
+            bail!(
+                "there is no newer release of {series}, but there is {repository}:{tag}. Upgrade \
+                 to it by hand, and later runs follow it.{caution}"
+            );
+        }
+        ensure!(
+            self.published_name().is_none_or(|name| name == HADRON),
+            "{repository} gets no further releases, because Kairos 4 publishes only Hadron. See \
+             docs/images.md for your options."
+        );
+        Ok(Offer::Nothing(match (newest, unapproved.last()) {
+            (Some(release), _) => Tried::explain(&image(release)),
+            (None, Some(release)) => format!(
+                "{} is not the release that Kairos has approved, according to kairos-init:latest.",
+                image(release)
+            ),
+            (None, None) => format!("{repository} has no newer release of {series}."),
+        }))
+    }
+
+    /// Returns the tag with which to go on by hand, if the publisher has versions beyond `reached`
+    /// only outside the series. Prefers the next minor version of Kubernetes, which a cluster must
+    /// not skip.
+    fn successor<'t>(
+        &self,
+        tags: &'t [String],
+        reached: &Release,
+        approved: Option<&Version>,
+    ) -> Option<&'t String> {
+        let outline = self.current.outline();
+        let related: Vec<(Release, &String)> = tags
+            .iter()
+            .filter_map(|tag| {
+                let release = match &self.nodes {
+                    Some(selection) => selection.system.release_in(tag)?,
+                    None => {
+                        final_version(tag)
+                            .filter(|found| found.outline() == outline)?
+                            .release
+                    }
+                };
+                Some((release, tag))
+            })
+            .filter(|(release, _)| approved.is_none_or(|approved| release.kairos <= *approved))
+            .collect();
+        let (highest, _) = related.iter().max()?;
+        if highest.kairos <= reached.kairos {
+            return None;
+        }
+        // A release of the series that was passed over, as an unapproved one is, is no way on.
+        let is_way_on = |release: &Release| {
+            release.kairos == highest.kairos
+                || release.kairos >= reached.kairos && !release.is_in_series_of(reached)
+        };
+        related
+            .iter()
+            .filter(|(release, _)| is_way_on(release))
+            .min_by_key(|(release, _)| {
+                let is_downgrade = release.minor() < reached.minor();
+                (
+                    is_downgrade,
+                    release.minor(),
+                    release.major(),
+                    Reverse(release),
+                )
+            })
+            .map(|(_, tag)| *tag)
+    }
+
+    /// Returns a node that the release would downgrade.
+    fn node_ahead_of(&self, release: &Release) -> Option<&String> {
+        self.nodes
+            .iter()
+            .flat_map(|selection| &selection.by_node)
+            .find(|(_, system)| !system.accepts(release))
+            .map(|(node, _)| node)
+    }
 }
 
-fn tried_before(image: &str) -> Choice {
-    Choice::Keep(format!(
-        "{image} is in status.history, so it is not tried again."
-    ))
+fn final_version(tag: &str) -> Option<VersionTag> {
+    match versions::read(tag) {
+        Reading::Version(found) if !found.is_prerelease => Some(found),
+        Reading::Version(_) | Reading::Moving | Reading::Unordered => None,
+    }
 }
 
 /// The selected Kairos nodes. The same published images fit all of them.
-pub(super) struct Selection {
+struct Selection {
     /// The system of any one node. All of the systems parse a tag in the same way.
     system: System,
     by_node: BTreeMap<String, System>,
@@ -158,7 +312,7 @@ pub(super) struct Selection {
 
 impl Selection {
     /// Ignores nodes that do not run Kairos, as an upgrade does.
-    pub(super) fn new(nodes: &[Node], node_selector: &Value) -> anyhow::Result<Self> {
+    fn new(nodes: &[Node], node_selector: &Value) -> anyhow::Result<Self> {
         let by_node: BTreeMap<String, System> = nodes
             .iter()
             .filter(|node| {
@@ -181,109 +335,6 @@ impl Selection {
                 .map(|(node, system)| (node, system.image_kind())),
         )?;
         Ok(Self { system, by_node })
-    }
-
-    /// Returns the Linux distribution, which is also the name of the published image.
-    pub(super) fn flavor(&self) -> &str {
-        &self.system.flavor
-    }
-
-    /// Returns the oldest release that a node runs. Fails if the nodes differ in their series.
-    pub(super) fn oldest_release(&self) -> anyhow::Result<Release> {
-        let releases: BTreeMap<&String, Release> = self
-            .by_node
-            .iter()
-            .map(|(node, system)| {
-                let failed = || format!("{node} does not run a release of Kairos. {BY_HAND}");
-                Ok((node, system.release().with_context(failed)?))
-            })
-            .collect::<anyhow::Result<_>>()?;
-        ensure_alike(
-            releases
-                .iter()
-                .map(|(node, release)| (*node, release.series())),
-        )?;
-        releases.into_values().min().context("no node is selected")
-    }
-
-    /// Returns the release in the tag of `spec.image`.
-    pub(super) fn release_in(&self, tag: &str) -> anyhow::Result<Release> {
-        self.system.release_in(tag).with_context(|| {
-            let kind = self.system.image_kind();
-            format!("the tag {tag} is not a release for the nodes, which run {kind}. {BY_HAND}")
-        })
-    }
-
-    /// Chooses among the tags of a repository the release that follows `current`.
-    pub(super) fn next_release(
-        &self,
-        repository: &str,
-        current: &Release,
-        tags: &[String],
-        history: &[HistoryEntry],
-    ) -> anyhow::Result<Choice> {
-        let releases: BTreeMap<Release, &String> = tags
-            .iter()
-            .filter_map(|tag| Some((self.system.release_in(tag)?, tag)))
-            .collect();
-        let tried: Vec<Release> = history
-            .iter()
-            .filter_map(|entry| self.system.release_in(split_image(&entry.image).ok()?.1))
-            .collect();
-        let series = current.series();
-        let newer: Vec<&Release> = releases
-            .keys()
-            .filter(|release| {
-                release.series() == series
-                    && *release > current
-                    && release.kubernetes >= current.kubernetes
-            })
-            .collect();
-        let image = |release: &Release| format!("{repository}:{}", releases[release]);
-        let is_new = |release: &Release| !tried.contains(release);
-        if let Some(next) = newer
-            .iter()
-            .rfind(|release| is_new(release) && self.node_ahead_of(release).is_none())
-        {
-            return Ok(Choice::Set(image(next)));
-        }
-
-        // No release can be set. Succeed only if a future release can fix that, and otherwise tell
-        // the administrator what to do.
-        let newest_in_series = newer.last().copied();
-        if let Some(release) = newest_in_series
-            && let Some(node) = self.node_ahead_of(release)
-        {
-            bail!("{} would downgrade {node}. {BY_HAND}", image(release));
-        }
-        let Some(newest) = releases.keys().next_back() else {
-            bail!(
-                "{repository} has no release for {}. Check --registry.",
-                self.system.image_kind()
-            );
-        };
-        ensure!(
-            newest.kairos <= newest_in_series.unwrap_or(current).kairos,
-            "there is no newer release of {series}, but there is {}. {BY_HAND}",
-            image(newest)
-        );
-        ensure!(
-            self.flavor() == HADRON || repository != format!("{PUBLISHER}/{}", self.flavor()),
-            "{repository} gets no further releases, because Kairos 4 publishes only Hadron. See \
-             docs/images.md for your options."
-        );
-        Ok(match newest_in_series {
-            Some(release) => tried_before(&image(release)),
-            None => Choice::Keep(format!("{repository} has no newer release of {series}.")),
-        })
-    }
-
-    /// Returns a node that the release would downgrade.
-    fn node_ahead_of(&self, release: &Release) -> Option<&String> {
-        self.by_node
-            .iter()
-            .find(|(_, system)| !system.accepts(release))
-            .map(|(node, _)| node)
     }
 }
 

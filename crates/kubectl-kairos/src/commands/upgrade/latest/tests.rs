@@ -1,14 +1,20 @@
-use api_types::nodeop::NodeReason;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use api_types::nodeop::{NodeReason, NodeStatus};
+use api_types::nodeopupgrade::UpgradePhase;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::*;
 use crate::build::tags::tests::node;
-use crate::testing::{self, operation};
+use crate::state::updates::UpdateRecord;
+use crate::testing::{self, at, operation};
 
 const MIRROR: &str = "mirror.example.com:5000/quay/kairos/hadron";
 const DIGEST: &str = "sha256:new";
+const DAY: i64 = 86_400;
 
 /// Returns the tag for versions such as `4.7.0/1.37.2`.
 fn tag(versions: &str) -> String {
@@ -40,49 +46,167 @@ fn completed(image: &str, history: &[&str]) -> Operation {
     upgrade
 }
 
-/// Returns what `--latest` does if the registry has these releases, and what Kairos publishes
-/// beside each.
-async fn outcome(upgrade: Option<&Operation>, nodes: &[Node], releases: &str) -> String {
-    let tags: Vec<String> = releases
-        .split_whitespace()
-        .map(tag)
-        .flat_map(|tag| {
-            let k0s = tag.replace("k3s1", "k0s.0").replace("k3s", "k0s");
-            [
-                format!("{tag}-uki"),
-                format!("{tag}-img"),
-                tag.replace("amd64-generic", "arm64-rpi4"),
-                k0s,
-                tag,
-            ]
-        })
-        .chain(["sha256-0123.sig", "v0.6.3-core-amd64-generic-v4.99.0"].map(str::to_owned))
-        .collect();
-    let body = json!({"metadata": {}, "items": nodes, "name": "kairos/hadron", "tags": tags});
-    let head = format!("200 OK\r\ndocker-content-digest: {DIGEST}");
-    let respond = move |_: &str, _: &str| (head.clone(), body.to_string());
-    let flags = LatestFlags {
-        latest: true,
-        registry: Some(format!(
-            "http://{}/kairos",
-            testing::serve(respond.clone()).await
-        )),
-        ca_file: None,
-    };
-    let connection = testing::connection_to(PERMISSIONS, respond).await;
-    let selector = json!({"matchExpressions": [{"key": "other", "operator": "DoesNotExist"}]});
-    describe(match upgrade {
-        Some(upgrade) => for_upgrade(&connection, &flags, upgrade, &selector).await,
-        None => for_nodes(&connection, &flags, &selector).await,
-    })
+/// Returns an upgrade with the nodes and the history in this YAML. A finished one has ended at 0.
+fn upgrade(phase: &str, image: &str, status: &str) -> Operation {
+    let mut upgrade = operation(phase, &[]);
+    upgrade.spec = json!({"image": image});
+    let mut fields = json!(upgrade.status);
+    let given: BTreeMap<String, Value> = serde_saphyr::from_str(status).unwrap();
+    for (field, value) in given {
+        fields[field] = value;
+    }
+    upgrade.status = serde_json::from_value(fields).unwrap();
+    upgrade
 }
 
-fn describe(choice: anyhow::Result<Choice>) -> String {
-    match choice {
-        Ok(Choice::Set(image)) => format!("set {image}"),
-        Ok(Choice::Keep(why)) => format!("keep {why}"),
-        Err(error) => format!("fail {error:#}"),
+/// What the registry and the API server answer.
+#[derive(Clone, Default)]
+struct World {
+    /// The tags of the image, as `TAG` or `TAG=DIGEST`. The default digest is [`DIGEST`].
+    tags: Vec<String>,
+    /// The tags of kairos-init. Without any, its repository does not exist.
+    init_tags: Vec<String>,
+    /// A part of the paths for which the registry answers with an error.
+    broken: Option<&'static str>,
+    nodes: Vec<Node>,
+    /// The time of the run, in seconds after the end of a finished upgrade.
+    seconds: i64,
+    /// What the runs have printed to stderr.
+    notes: Arc<Mutex<String>>,
+}
+
+impl World {
+    fn new(tags: &str) -> Self {
+        Self {
+            tags: tags.split_whitespace().map(str::to_owned).collect(),
+            ..Self::default()
+        }
     }
+
+    /// Returns a registry with these releases, and with what Kairos publishes beside each.
+    fn kairos(nodes: &[Node], releases: &str) -> Self {
+        let tags = releases
+            .split_whitespace()
+            .map(tag)
+            .flat_map(|tag| {
+                let k0s = tag.replace("k3s1", "k0s.0").replace("k3s", "k0s");
+                [
+                    format!("{tag}-uki"),
+                    format!("{tag}-img"),
+                    tag.replace("amd64-generic", "arm64-rpi4"),
+                    k0s,
+                    tag,
+                ]
+            })
+            .chain(
+                [
+                    "stable",
+                    "core-amd64",
+                    "sha256-0123.sig",
+                    "v0.6.3-core-amd64-generic-v4.99.0",
+                ]
+                .map(str::to_owned),
+            )
+            .collect();
+        Self {
+            tags,
+            nodes: nodes.to_vec(),
+            ..Self::default()
+        }
+    }
+
+    fn approving(mut self, version: &str) -> Self {
+        let tags = format!("v0.17.3=1 v{version}=2 latest=2 v4.98.0-scratch=3 v4.98.0=3");
+        self.init_tags = Self::new(&tags).tags;
+        self
+    }
+
+    fn after(mut self, seconds: i64) -> Self {
+        self.seconds = seconds;
+        self
+    }
+
+    fn respond(&self, request: &str) -> (String, String) {
+        let path = request.split([' ', '?']).nth(1).unwrap();
+        let is_init = path.contains("kairos-init");
+        let tags: BTreeMap<&str, &str> = if is_init { &self.init_tags } else { &self.tags }
+            .iter()
+            .map(|tag| tag.split_once('=').unwrap_or((tag, DIGEST)))
+            .collect();
+        let not_found = json!({"errors": [{"code": "MANIFEST_UNKNOWN", "message": "unknown"}]});
+        let (head, body) = match path.split_once("/manifests/") {
+            _ if self.broken.is_some_and(|part| path.contains(part)) => ("503 -".into(), json!({})),
+            Some((_, tag)) => match tags.get(tag) {
+                Some(digest) => (
+                    format!("200 OK\r\ndocker-content-digest: {digest}"),
+                    json!({}),
+                ),
+                None => ("404 -".to_owned(), not_found),
+            },
+            None => {
+                let tags: Vec<&str> = tags.into_keys().collect();
+                let body = json!({"metadata": {}, "items": self.nodes, "name": "os", "tags": tags});
+                ("200 OK".to_owned(), body)
+            }
+        };
+        (head, body.to_string())
+    }
+
+    async fn plan(&self, upgrade: &Operation) -> anyhow::Result<Plan> {
+        let world = self.clone();
+        let respond = move |_: &str, request: &str| world.respond(request);
+        let address = testing::serve(respond.clone()).await;
+        let flags = LatestFlags {
+            latest: true,
+            registry: Some(format!("http://{address}/kairos")),
+            ca_file: None,
+        };
+        let connection = testing::connection_to(PERMISSIONS, respond).await;
+        let selector = json!({"matchExpressions": [{"key": "other", "operator": "DoesNotExist"}]});
+        let note = |line: &str| self.notes.lock().unwrap().push_str(line);
+        plan(
+            &connection,
+            &flags,
+            upgrade,
+            &selector,
+            &note,
+            at(self.seconds),
+        )
+        .await
+    }
+
+    /// Returns the action of `--latest`, followed by what it prints.
+    async fn outcome(&self, upgrade: &Operation) -> String {
+        let plan = match self.plan(upgrade).await {
+            Ok(plan) => plan,
+            Err(error) => return format!("fail {error:#}"),
+        };
+        let action = match plan.action {
+            Action::Set(image) => format!("set {image}"),
+            Action::Resume(image) => format!("resume {image}"),
+            Action::Keep => "keep".to_owned(),
+            Action::Retry => "retry".to_owned(),
+            Action::Pause => "pause".to_owned(),
+        };
+        let error = plan.error.map(|error| format!("error: {error}"));
+        let parts: Vec<String> = [action]
+            .into_iter()
+            .chain(plan.reasons)
+            .chain(error)
+            .collect();
+        parts.join(" ")
+    }
+
+    /// Stores the record of a run in the upgrade, together with its image and its pause.
+    async fn apply(&self, upgrade: &mut Operation) {
+        let plan = self.plan(upgrade).await.unwrap();
+        upgrade.metadata.annotations = serde_json::from_value(plan.record.annotations()).unwrap();
+        upgrade.spec = json!({"image": plan.record.image, "paused": plan.action == Action::Pause});
+    }
+}
+
+async fn outcome(upgrade: &Operation, nodes: &[Node], releases: &str) -> String {
+    World::kairos(nodes, releases).outcome(upgrade).await
 }
 
 #[track_caller]
@@ -108,19 +232,24 @@ async fn picks_newest_untried_release_of_series() {
         ("4.7.1/1.36.5 4.8.0/1.36.5 4.9.0/1.36.4", "4.7.1/1.36.5"),
     ] {
         assert_eq!(
-            outcome(Some(&upgrade), &nodes, releases).await,
+            outcome(&upgrade, &nodes, releases).await,
             format!("set {}", image(expected))
         );
     }
     for (releases, verb, part) in [
         ("4.6.0/1.36.9 4.7.0/1.36.5 4.7.0/1.37.2", "keep", "no newer"),
         ("4.7.0/1.36.5 4.9.0-rc1/1.36.5", "keep", "no newer"),
-        ("4.8.0/1.36.5 4.8.0/1.37.2", "keep", "status.history"),
+        ("4.8.0/1.36.5 4.8.0/1.37.2", "keep", "tried before"),
         ("4.8.0/1.36.5 4.9.0/1.37.2", "fail", "v4.9.0-k3s-v1.37.2"),
         ("4.7.0/1.36.5 5.0.0/1.36.5", "fail", "v5.0.0"),
+        (
+            "4.8.0/1.37.9 4.9.0/1.38.2 4.9.0/1.39.1",
+            "fail",
+            "v4.8.0-k3s-v1.37.9",
+        ),
         ("", "fail", "has no release"),
     ] {
-        check(&outcome(Some(&upgrade), &nodes, releases).await, verb, part);
+        check(&outcome(&upgrade, &nodes, releases).await, verb, part);
     }
 }
 
@@ -142,41 +271,20 @@ async fn release_must_fit_every_selected_node() {
         (hadron("b", "4.6.0/1.37.1"), "fail", "would downgrade b"),
     ] {
         let nodes = [hadron("a", "4.6.0/1.36.5"), second];
-        check(
-            &outcome(Some(&upgrade), &nodes, "4.7.0/1.36.5").await,
-            verb,
-            part,
-        );
+        check(&outcome(&upgrade, &nodes, "4.7.0/1.36.5").await, verb, part);
     }
     check(
-        &outcome(Some(&upgrade), &[Node::default()], "").await,
+        &outcome(&upgrade, &[Node::default()], "").await,
         "fail",
         "node-labeller",
     );
 }
 
 #[tokio::test]
-async fn new_upgrade_starts_from_oldest_node() {
-    for (second, verb, part) in [
-        ("4.6.0/1.36.5", "set", "v4.7.0-k3s-v1.36.5"),
-        ("4.7.0/1.36.5", "keep", "no newer"),
-        ("4.6.0/1.35.8", "fail", "b: Kairos 4 with Kubernetes 1.35"),
-        ("4.6.0-rc1/1.36.5", "fail", "b does not run a release"),
-    ] {
-        let nodes = [hadron("a", "4.7.0/1.36.5"), hadron("b", second)];
-        check(
-            &outcome(None, &nodes, "4.7.0/1.36.5 4.7.0/1.37.2").await,
-            verb,
-            part,
-        );
-    }
-}
-
-#[test]
-fn end_of_kairos_3_images_fails() {
-    let nodes = [node("a", ["ubuntu", "24.04"], "v3.4.2", "v1.33.1-k3s1")];
-    let selection = Selection::new(&nodes, &Value::Null).unwrap();
+async fn end_of_kairos_3_images_fails() {
     let last = "24.04-standard-amd64-generic-v3.7.2-k3s-v1.33.7-k3s3";
+    let mut world = World::new(last);
+    world.nodes = vec![node("a", ["ubuntu", "24.04"], "v3.4.2", "v1.33.1-k3s1")];
     for (current, verb, part) in [
         (
             "24.04-standard-amd64-generic-v3.4.2-k3sv1.33.1-k3s1",
@@ -185,10 +293,8 @@ fn end_of_kairos_3_images_fails() {
         ),
         (last, "fail", "only Hadron"),
     ] {
-        let current = selection.release_in(current).unwrap();
-        let next =
-            selection.next_release("quay.io/kairos/ubuntu", &current, &[last.to_owned()], &[]);
-        check(&describe(next), verb, part);
+        let upgrade = completed(&format!("quay.io/kairos/ubuntu:{current}"), &[]);
+        check(&world.outcome(&upgrade).await, verb, part);
     }
 }
 
@@ -205,21 +311,26 @@ async fn image_reference_decides_what_is_followed() {
         ("os@sha256:old", "fail", "no tag"),
         (&pinned, "set", "v4.7.0-k3s-v1.36.5-k3s1@sha256:new"),
         (
-            "os:v0.6.3-core-amd64-generic-v4.6.0",
+            "os:v0.5.1-core-amd64-generic-v4.6.0",
+            "set",
+            "v0.6.3-core-amd64-generic-v4.99.0",
+        ),
+        (
+            &image("4.6.0/1.36.5").replace("amd64", "arm64"),
             "fail",
             "not a release",
         ),
     ] {
         check(
-            &outcome(Some(&completed(image, &[])), &nodes, "4.7.0/1.36.5").await,
+            &outcome(&completed(image, &[]), &nodes, "4.7.0/1.36.5").await,
             verb,
             part,
         );
     }
 }
 
-#[test]
-fn known_digest_is_not_set() {
+#[tokio::test]
+async fn known_digest_is_not_set() {
     for (status, part) in [
         (
             "image: {name: 'os:stable', digest: 'sha256:new'}",
@@ -227,37 +338,15 @@ fn known_digest_is_not_set() {
         ),
         (
             "history: [{image: 'os:1', digest: 'sha256:new', result: Installed}]",
-            "history",
+            "tried before",
         ),
         (
             "history: [{image: 'os:1@sha256:new', result: Failed}]",
-            "history",
+            "tried before",
         ),
     ] {
-        let mut upgrade = completed("os:stable", &[]);
-        upgrade.status = serde_saphyr::from_str(status).unwrap();
-        check(
-            &describe(choose::next_digest(&upgrade, "os:stable", DIGEST)),
-            "keep",
-            part,
-        );
-    }
-}
-
-#[test]
-fn withdrawn_image_fails_waiting_upgrade() {
-    let history = "[{image: 'os:stable@sha256:new', result: Installed}, \
-                   {image: 'os:stable@sha256:old', result: Installed}]";
-    for (phase, digest, verb, part) in [
-        ("Pending", "withdrawn", "fail", "has moved back"),
-        ("Completed", "withdrawn", "keep", "history"),
-        ("Running", "old", "keep", "history"),
-    ] {
-        let mut upgrade = operation(phase, &[]);
-        upgrade.spec = json!({"image": format!("os:stable@sha256:{digest}")});
-        upgrade.status.history = serde_saphyr::from_str(history).unwrap();
-        let choice = choose::next_digest(&upgrade, "os:stable", DIGEST);
-        check(&describe(choice), verb, part);
+        let upgrade = upgrade("Completed", "os:stable", status);
+        check(&World::new("stable").outcome(&upgrade).await, "keep", part);
     }
 }
 
@@ -267,7 +356,7 @@ async fn pause_during_rollout_fails() {
     for (state, verb, part) in [("Completed", "fail", "resume"), ("Waiting", "set", DIGEST)] {
         let mut upgrade = operation("Running", &[("a".to_owned(), testing::node(state, ""))]);
         upgrade.spec = json!({"image": "os:stable", "paused": true});
-        check(&outcome(Some(&upgrade), &[], "").await, verb, part);
+        check(&outcome(&upgrade, &[], "").await, verb, part);
     }
 }
 
@@ -278,7 +367,7 @@ async fn restored_upgrade_gets_no_image() {
     let conditions = json!([{"type": "Complete", "status": "True", "message": "",
         "reason": "Restored", "lastTransitionTime": "2026-01-01T00:00:00Z"}]);
     upgrade.status.conditions = serde_json::from_value(conditions).unwrap();
-    check(&outcome(Some(&upgrade), &[], "").await, "fail", "restored");
+    check(&outcome(&upgrade, &[], "").await, "fail", "restored");
 }
 
 #[tokio::test]
@@ -297,14 +386,10 @@ async fn failed_or_started_upgrade_is_unchanged() {
     ] {
         let mut upgrade = operation(phase, &[("a".to_owned(), entry)]);
         upgrade.spec = json!({"image": "os:stable"});
-        check(&outcome(Some(&upgrade), &[], "").await, verb, part);
+        check(&outcome(&upgrade, &[], "").await, verb, part);
         upgrade.status.observed_generation = Some(1);
         upgrade.metadata.generation = Some(2);
-        check(
-            &outcome(Some(&upgrade), &[], "").await,
-            "fail",
-            "not current",
-        );
+        check(&outcome(&upgrade, &[], "").await, "fail", "not current");
     }
 }
 
@@ -320,7 +405,8 @@ async fn conflict_is_retried_only_while_unchanged() {
         read.metadata =
             serde_saphyr::from_str("{name: a, generation: 1, resourceVersion: old}").unwrap();
         let current = json!({
-            "metadata": {"name": "a", "generation": generation, "resourceVersion": "new"},
+            "metadata": {"name": "a", "generation": generation, "resourceVersion": "new",
+                "annotations": {"operator.kairos.io/finished": "{}"}},
             "status": {"phase": phase, "nodeStatuses": {"a": testing::node(state, "")}},
         });
         let connection = testing::connection_to(PERMISSIONS, move |_, request| {
@@ -331,11 +417,440 @@ async fn conflict_is_retried_only_while_unchanged() {
             ("200 OK".to_owned(), current.to_string())
         })
         .await;
-        let result = patch_unless_changed(&connection, &read, &json!({})).await;
+        let result = patch_unless_changed(&connection, &read, json!({})).await;
         assert_eq!(
             result.is_ok(),
             is_patched,
             "{generation} {state}: {result:?}"
         );
+    }
+}
+
+mod own_images {
+    use super::*;
+
+    #[tokio::test]
+    async fn highest_tag_with_same_pattern_is_taken() {
+        let factory = "24.04-standard-amd64-generic-v";
+        for (prefix, current, tags, expected) in [
+            (
+                "",
+                "1.4.2",
+                "1.4.3 1.10.0 1.9.0 2.0.0 1.11.0-rc1 1.12.0-gpu 1.13",
+                "1.10.0",
+            ),
+            (
+                "v",
+                "0.1.0",
+                "0.2.0 0.3.0-beta.1 0.2.0-1-gabc1234 1.0.0",
+                "0.2.0",
+            ),
+            ("", "2026.07.2", "2026.12.1 2027.01.0", "2027.01.0"),
+            ("", "1.4.2-gpu", "1.4.3-gpu 1.4.4", "1.4.3-gpu"),
+            ("", "1.5.0-rc1", "1.5.0-rc2 1.5.0", "1.5.0"),
+            (
+                "v4.7.",
+                "0-k3s-v1.34.8",
+                "0-k3s-v1.34.10 1-k3s-v1.35.1 2-k3s-v1.34.7",
+                "0-k3s-v1.34.10",
+            ),
+            ("v1.", "34.8-k3s1", "34.8-k3s2 35.1-k3s1", "34.8-k3s2"),
+            (
+                factory,
+                "1.0.0",
+                "1.1.0 1.2.0-uki 1.1.0-3-g94fe1d98",
+                "1.1.0",
+            ),
+            (factory, "1.0.0-uki", "1.1.0-uki 1.2.0", "1.1.0-uki"),
+            // The nodes have no labels with which to compare this tag.
+            (
+                factory,
+                "1.0.0-k3s-v1.34.8-k3s1",
+                "1.1.0-k3s-v1.34.9-k3s1",
+                "1.1.0-k3s-v1.34.9-k3s1",
+            ),
+        ] {
+            let tags: Vec<String> = tags
+                .split(' ')
+                .map(|tag| format!("{prefix}{tag}"))
+                .collect();
+            let upgrade = completed(&format!("os:{prefix}{current}"), &[]);
+            let outcome = World::new(&tags.join(" ")).outcome(&upgrade).await;
+            assert_eq!(outcome, format!("set os:{prefix}{expected}"));
+        }
+    }
+
+    #[tokio::test]
+    async fn end_of_updates_fails_without_naming_kairos() {
+        for (current, tags, verb, part) in [
+            (
+                "1.4.2",
+                "1.4.2 1.4.1 1.5.0-rc1 2.0.0-gpu",
+                "keep",
+                "no newer release of version 1",
+            ),
+            (
+                "1.4.2",
+                "1.4.2 2.0.0 2.1.0 3.0.0",
+                "fail",
+                "there is os:2.1.0.",
+            ),
+            (
+                "1.4.2-k3s-1.34.8",
+                "1.4.2-k3s-1.34.8 1.4.2-k3s-1.35.1",
+                "keep",
+                "no newer",
+            ),
+            (
+                "1.4.2-k3s-1.34.8",
+                "1.4.3-k3s-1.35.1",
+                "fail",
+                "os:1.4.3-k3s-1.35.1",
+            ),
+            (
+                "1.4.2-cuda12.1",
+                "1.4.2-cuda12.1 1.4.3-cuda12.2",
+                "fail",
+                "os:1.4.3-cuda12.2",
+            ),
+            (
+                "v1.2.0-1-gabc1234",
+                "v1.2.0-2-gdef5678",
+                "fail",
+                "Push a tag such as 1.4.2",
+            ),
+            ("1.4.2", "other", "fail", "has no release like 1.4.2"),
+            ("stable", "other", "fail", "has no tag stable"),
+        ] {
+            let upgrade = completed(&format!("os:{current}"), &[]);
+            let outcome = World::new(tags).outcome(&upgrade).await;
+            check(&outcome, verb, part);
+            assert!(
+                !outcome.contains("Kairos") && !outcome.contains("images"),
+                "{outcome}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn rebuild_under_same_version_is_taken() {
+        for (status, verb, part) in [
+            (
+                "image: {name: 'os:1.4.2', digest: 'sha256:old'}",
+                "set",
+                "os:1.4.2@sha256:new",
+            ),
+            (
+                "image: {name: 'os:1.4.2@sha256:new', digest: 'sha256:new'}",
+                "keep",
+                "no newer",
+            ),
+            (
+                "image: {name: 'os:1.4.2', source: Node}",
+                "keep",
+                "no newer",
+            ),
+        ] {
+            let upgrade = upgrade("Completed", "os:1.4.2", status);
+            check(&World::new("1.4.2").outcome(&upgrade).await, verb, part);
+        }
+    }
+
+    #[tokio::test]
+    async fn output_says_how_tag_was_read() {
+        for (tag, expected) in [
+            (
+                "1.4",
+                "The tag 1.4 has no version X.Y.Z. Following its digest.",
+            ),
+            (
+                "v1.4.2-k3s-v1.34.8-gpu",
+                "The tag v1.4.2-k3s-v1.34.8-gpu is read as version 1.4.2 with Kubernetes 1.34.8. \
+                 Following tags like v{version}-k3s-v{kubernetes}-gpu, within version 1 with \
+                 Kubernetes 1.34.",
+            ),
+        ] {
+            let world = World::new(tag);
+            world.outcome(&completed(&format!("os:{tag}"), &[])).await;
+            assert_eq!(*world.notes.lock().unwrap(), expected);
+        }
+    }
+}
+
+mod approval {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_approved_release_is_taken() {
+        let nodes = [hadron("a", "4.5.0/1.36.5")];
+        let releases = "4.5.0/1.36.5 4.5.1/1.36.5 4.6.0/1.36.5 4.7.0/1.37.2";
+        for suffix in ["", "-uki"] {
+            let upgrade = completed(&(image("4.5.0/1.36.5") + suffix), &[]);
+            for (approved, verb, part) in [
+                ("4.5.0", "keep", "not the release that Kairos has approved"),
+                ("4.5.1", "set", "v4.5.1-k3s"),
+                ("4.7.0", "fail", "v4.7.0-k3s-v1.37.2"),
+                // The mirror lacks that release, or its kairos-init is from another numbering.
+                ("4.8.0", "set", "v4.6.0-k3s"),
+                ("0.18.0", "set", "v4.6.0-k3s"),
+            ] {
+                let world = World::kairos(&nodes, releases).approving(approved);
+                check(&world.outcome(&upgrade).await, verb, part);
+                let is_warned = world.notes.lock().unwrap().contains("has not approved");
+                assert_eq!(is_warned, part == "v4.6.0-k3s", "{approved}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn registry_error_approves_nothing() {
+        let nodes = [hadron("a", "4.5.0/1.36.5")];
+        let mut world = World::kairos(&nodes, "4.6.0/1.36.5").approving("4.6.0");
+        world.broken = Some("kairos-init");
+        let outcome = world.outcome(&completed(&image("4.5.0/1.36.5"), &[])).await;
+        check(&outcome, "fail", "that Kairos has approved");
+    }
+}
+
+mod withdrawal {
+    use super::*;
+
+    const INSTALLED: &str =
+        "history: [{image: 'os:1.0.0', digest: 'sha256:new', result: Installed}]";
+    const AFTER_FAILURE: &str = "history: [{image: 'os:1.0.1', result: Failed}, \
+                                 {image: 'os:1.0.0', result: Installed}]";
+
+    #[tokio::test]
+    async fn deleted_tag_returns_to_preceding_image() {
+        let waiting = upgrade("Running", "os:1.1.0", INSTALLED);
+        for (tags, verb, part) in [
+            ("1.0.0", "set os:1.0.0 ", "os:1.1.0 was withdrawn"),
+            ("1.0.0 2.0.0", "set os:1.0.0 ", "was withdrawn"),
+            (
+                "1.0.0=sha256:rebuilt",
+                "set os:1.0.0@sha256:new ",
+                "was withdrawn",
+            ),
+            ("1.0.0 1.1.1", "set os:1.1.1", ""),
+            ("1.0.0 1.1.0", "keep", "no newer"),
+        ] {
+            check(&World::new(tags).outcome(&waiting).await, verb, part);
+        }
+    }
+
+    #[tokio::test]
+    async fn registry_error_is_no_withdrawal() {
+        for image in ["os:1.1.0", "os:stable@sha256:next"] {
+            let waiting = upgrade("Running", image, INSTALLED);
+            for (tags, broken) in [
+                ("1.0.0", Some("/tags/")),
+                ("1.0.0", Some("/manifests/")),
+                ("", None),
+            ] {
+                let mut world = World::new(tags);
+                world.broken = broken;
+                check(&world.outcome(&waiting).await, "fail", "");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn tag_that_moves_back_withdraws_waiting_image() {
+        let history = "history: [{image: 'os:stable', digest: 'sha256:new', result: NothingToDo}, \
+                       {image: 'os:stable@sha256:old', result: Installed}]";
+        for (phase, digest, tags, verb, part) in [
+            (
+                "Pending",
+                "withdrawn",
+                "stable",
+                "set os:stable ",
+                "was withdrawn",
+            ),
+            (
+                "Pending",
+                "withdrawn",
+                "stable=sha256:old",
+                "set os:stable@sha256:new ",
+                "",
+            ),
+            (
+                "Pending",
+                "withdrawn",
+                "other",
+                "set os:stable@sha256:new ",
+                "was withdrawn",
+            ),
+            ("Completed", "withdrawn", "stable", "keep", "tried before"),
+            // An administrator is returning to that digest on purpose.
+            ("Running", "old", "stable", "keep", "tried before"),
+        ] {
+            let upgrade = upgrade(phase, &format!("os:stable@sha256:{digest}"), history);
+            check(&World::new(tags).outcome(&upgrade).await, verb, part);
+        }
+    }
+
+    #[tokio::test]
+    async fn pause_after_failure_lasts_until_next_release() {
+        let mut waiting = upgrade("Running", "os:1.1.0", AFTER_FAILURE);
+        let withdrawn = World::new("1.0.0 1.0.1");
+        check(
+            &withdrawn.outcome(&waiting).await,
+            "pause",
+            "error: os:1.1.0 was withdrawn",
+        );
+        withdrawn.apply(&mut waiting).await;
+        check(
+            &withdrawn.outcome(&waiting).await,
+            "keep",
+            "error: os:1.1.0 was withdrawn",
+        );
+        for next in ["1.1.0", "1.1.1"] {
+            check(&World::new(next).outcome(&waiting).await, "resume", next);
+        }
+        // The pause of an administrator stays.
+        waiting.metadata.annotations = None;
+        check(
+            &withdrawn.outcome(&waiting).await,
+            "keep",
+            "error: os:1.1.0 was withdrawn",
+        );
+        check(&World::new("1.1.1").outcome(&waiting).await, "set", "1.1.1");
+    }
+
+    #[tokio::test]
+    async fn withdrawn_image_is_never_retried() {
+        let history = "history: [{image: 'os:1.1.0', result: Failed}, \
+                       {image: 'os:1.0.0', result: Installed}]";
+        for (other, verb, part) in [
+            ("{phase: Pending}", "set os:1.0.0 ", "was withdrawn"),
+            ("{phase: Completed}", "keep", "is not retried"),
+        ] {
+            let nodes = format!("{{a: {other}, b: {{phase: Failed, state: NotStarted}}}}");
+            let failed = upgrade(
+                "Failed",
+                "os:1.1.0",
+                &format!("{history}\nnodeStatuses: {nodes}"),
+            );
+            check(
+                &World::new("1.0.0").after(DAY).outcome(&failed).await,
+                verb,
+                part,
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn release_replaced_by_hand_stays_out() {
+        let mut upgrade = upgrade("Completed", "os:1.0.0", INSTALLED);
+        let world = World::new("1.0.0 1.1.0");
+        world.apply(&mut upgrade).await;
+        upgrade.spec["image"] = json!("os:1.0.0");
+        check(
+            &world.outcome(&upgrade).await,
+            "keep",
+            "os:1.1.0 was tried before",
+        );
+    }
+}
+
+mod failures {
+    use super::*;
+
+    const UNCHANGED: &str = "nodeStatuses: {a: {phase: Completed}, \
+                             b: {phase: Failed, reason: DrainTimedOut, state: Unchanged}}";
+    const ROLLED_BACK: &str = "nodeStatuses: {a: {phase: Failed, state: Unverified}, \
+                               b: {phase: Failed, state: NotStarted}}\n\
+                               rollback: {nodes: {a: {phase: RolledBack}}}";
+
+    #[tokio::test]
+    async fn unchanged_nodes_go_on_after_one_day() {
+        let failed = upgrade("Failed", "os:1.0.0", UNCHANGED);
+        for (tags, seconds, verb, part) in [
+            ("1.0.0", DAY - 60, "keep", "due in 1m0s"),
+            ("1.0.0 1.1.0", DAY - 60, "keep", "due in 1m0s"),
+            ("1.0.0", DAY, "retry", ""),
+            ("1.0.0 1.1.0", DAY, "set", "os:1.1.0"),
+        ] {
+            let outcome = World::new(tags).after(seconds).outcome(&failed).await;
+            check(&outcome, verb, part);
+            assert!(!outcome.contains("error"), "{outcome}");
+        }
+    }
+
+    #[tokio::test]
+    async fn other_failures_need_administrator() {
+        let failed_with = |reason: &str| {
+            format!(
+                "conditions: [{{type: Failed, status: 'True', reason: {reason}, message: m, \
+                 lastTransitionTime: 2026-01-01T00:00:00Z}}]"
+            )
+        };
+        let world = World::new("1.0.0 1.1.0").after(DAY);
+        for status in [
+            UNCHANGED.replace("Unchanged", "Changed"),
+            ROLLED_BACK.replace("NotStarted", "Down"),
+            format!("{UNCHANGED}\ncoveredBy: default/later"),
+            format!("{UNCHANGED}\nrecovery: {{nodes: {{a: {{phase: Failed}}}}}}"),
+            format!("{UNCHANGED}\n{}", failed_with("NodeOpDeleted")),
+            failed_with("NodeOpNameTaken"),
+        ] {
+            let failed = upgrade("Failed", "os:1.0.0", &status);
+            check(&world.outcome(&failed).await, "fail", "has failed");
+        }
+        let mut failed = upgrade("Failed", "os:1.0.0", &failed_with("BeforeFirstNodeFailed"));
+        check(&world.outcome(&failed).await, "set", "os:1.1.0");
+        failed.spec["paused"] = json!(true);
+        check(&world.outcome(&failed).await, "fail", "resume");
+    }
+
+    #[tokio::test]
+    async fn third_failure_fails_runs_until_success() {
+        let mut upgrade = upgrade("Failed", "os:1.0.0", UNCHANGED);
+        let world = World::new("1.0.0").after(DAY);
+        for _ in 0..2 {
+            assert!(!world.outcome(&upgrade).await.contains("error"));
+            world.apply(&mut upgrade).await;
+        }
+        check(&world.outcome(&upgrade).await, "retry", "error: 3 attempts");
+        world.apply(&mut upgrade).await;
+        upgrade.status.phase = Some(UpgradePhase::Running);
+        check(&world.outcome(&upgrade).await, "keep", "error: 3 attempts");
+        upgrade.status.phase = Some(UpgradePhase::Completed);
+        assert!(!world.outcome(&upgrade).await.contains("error"));
+        World::new("1.1.0").apply(&mut upgrade).await;
+        assert_eq!(UpdateRecord::from_upgrade(&upgrade).failures, 0);
+    }
+
+    #[tokio::test]
+    async fn rolled_back_image_waits_for_newer_one() {
+        let failed = upgrade("Failed", "os:1.0.0", ROLLED_BACK);
+        let outcome = World::new("1.0.0").after(7 * DAY).outcome(&failed).await;
+        check(&outcome, "keep", "was rolled back");
+        check(
+            &World::new("1.0.1").outcome(&failed).await,
+            "set",
+            "os:1.0.1",
+        );
+    }
+
+    #[tokio::test]
+    async fn rolled_back_digest_outlives_history() {
+        let history = "history: [{image: 'os:stable', digest: 'sha256:bad', result: Failed}]";
+        let mut upgrade = upgrade("Failed", "os:stable", &format!("{ROLLED_BACK}\n{history}"));
+        for push in 0..12 {
+            World::new(&format!("stable=sha256:{push}"))
+                .apply(&mut upgrade)
+                .await;
+            let entry = json!({"image": upgrade.image(), "result": "Installed"});
+            let status = &mut upgrade.status;
+            status
+                .history
+                .insert(0, serde_json::from_value(entry).unwrap());
+            status.history.truncate(10);
+            status.phase = Some(UpgradePhase::Completed);
+            status.node_statuses = [("a".to_owned(), NodeStatus::default())].into();
+        }
+        let outcome = World::new("stable=sha256:bad").outcome(&upgrade).await;
+        check(&outcome, "keep", "tried before");
     }
 }

@@ -1,0 +1,382 @@
+//! What `--latest` does with an upgrade, given its state and what the registry offers. Pure.
+//!
+//! The command runs unattended, so it goes on wherever that cannot make a failure worse. A node
+//! that fails before its command, for example because a PDB blocks its drain, says nothing about
+//! the image, and the upgrade may be tried again. A node that was changed and then rolled back
+//! condemns the image, but is ready for the next one. Any other changed node needs an
+//! administrator, because a new attempt would accept its failure and delete its logs.
+//!
+//! For example, a drain times out on Sunday at 03:00. The runs until Monday at 03:00 change
+//! nothing, so the failure is visible, and workloads are evicted for it once a day at most. The
+//! next run sets a newer release if there is one, and retries the upgrade otherwise. If three
+//! attempts in a row fail, each run still goes on, but exits with an error until an attempt
+//! completes. Otherwise, the retries would end the alert about a cause that never goes away.
+
+use anyhow::{bail, ensure};
+use api_types::conditions::{Reason, types};
+use api_types::names::ANNOTATION_FINISHED;
+use api_types::nodeop::{NodePhase, NodeReason, NodeStatus, digest_in};
+use api_types::nodeopupgrade::{HistoryEntry, UpgradePhase, UpgradeResult};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use operator_runtime::conditions;
+
+use crate::output::text::duration;
+use crate::state::operation::Operation;
+use crate::state::updates::{UpdateRecord, short_name};
+
+/// Time from a failure on unchanged nodes until the next attempt.
+const RETRY_DELAY: SignedDuration = SignedDuration::from_hours(24);
+/// Number of failed attempts in a row from which the command fails. A node that is off for a week
+/// may miss two weekly windows.
+const LASTING_FAILURES: u32 = 3;
+/// Maximum number of rejected images that are remembered.
+const MAX_REJECTED: usize = 100;
+
+/// The states of an upgrade that need no administrator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    Completed,
+    /// The upgrade is unfinished, and no node is past its preflight.
+    Waiting,
+    /// The upgrade is unfinished, and has started a node.
+    InProgress,
+    /// The upgrade has failed, but only on nodes that are unchanged.
+    FailedUnchanged,
+    /// The upgrade has failed on changed nodes, and all of those were rolled back.
+    RolledBack,
+}
+
+impl Stage {
+    /// Fails if the upgrade needs an administrator, or if its status is outdated or was lost in a
+    /// restore. `command` formats a subcommand of the plugin for this upgrade.
+    pub(super) fn from_upgrade(
+        upgrade: &Operation,
+        command: impl Fn(&str) -> String,
+    ) -> anyhow::Result<Self> {
+        let status = &upgrade.status;
+        ensure!(
+            upgrade.phase().is_some()
+                && status
+                    .observed_generation
+                    .is_none_or(|observed| Some(observed) >= upgrade.metadata.generation),
+            "{upgrade} has changed, and its status is not current yet. Nothing was changed. Run \
+             the command again."
+        );
+        let stage = match upgrade.phase() {
+            Some(UpgradePhase::Completed) => Some(Self::Completed),
+            Some(UpgradePhase::Failed) => Self::after_failure(upgrade),
+            _ if is_in_progress(upgrade) => Some(Self::InProgress),
+            _ => Some(Self::Waiting),
+        };
+        let Some(stage) = stage else {
+            bail!(
+                "{upgrade} has failed. It gets no newer image until you retry it or set an image \
+                 by hand. See {}.",
+                command("status")
+            );
+        };
+        let mut conditions = status.conditions.iter();
+        ensure!(
+            !conditions.any(|condition| condition.reason == Reason::Restored),
+            "{upgrade} was restored without its history, so the newest image may be one that has \
+             failed before. Nothing was changed. Set an image by hand, or retry the upgrade to \
+             accept that."
+        );
+        ensure!(
+            upgrade.spec["paused"] != true || matches!(stage, Self::Completed | Self::Waiting),
+            "{upgrade} was paused after it had started a node. It gets no newer image until you \
+             resume it. Run {}.",
+            command("resume")
+        );
+        Ok(stage)
+    }
+
+    /// Returns `None` unless the status shows that going on is safe.
+    fn after_failure(upgrade: &Operation) -> Option<Self> {
+        let status = &upgrade.status;
+        let reason =
+            conditions::find(&status.conditions, types::FAILED).and_then(Reason::from_condition);
+        let failed = || {
+            let nodes = status.node_statuses.iter();
+            nodes.filter(|(_, node)| node.phase == NodePhase::Failed)
+        };
+        // An administrator has canceled the attempt or replaced it by another upgrade, or a
+        // recovery system may be half written.
+        let needs_administrator = reason == Some(Reason::NodeOpDeleted)
+            || status.covered_by.is_some()
+            || status
+                .accepted
+                .as_ref()
+                .is_some_and(|accepted| accepted.superseded_by.is_some())
+            || status
+                .recovery
+                .iter()
+                .flat_map(|recovery| recovery.nodes.values())
+                .any(|node| node.phase == NodePhase::Failed);
+        let has_known_cause =
+            failed().next().is_some() || reason == Some(Reason::BeforeFirstNodeFailed);
+        if needs_administrator || !has_known_cause {
+            return None;
+        }
+        let changed: Vec<&String> = failed()
+            .filter(|(_, node)| !has_failed_unchanged(node))
+            .map(|(name, _)| name)
+            .collect();
+        if changed.is_empty() {
+            return Some(Self::FailedUnchanged);
+        }
+        let is_rolled_back = changed.iter().all(|name| status.is_rolled_back(name));
+        is_rolled_back.then_some(Self::RolledBack)
+    }
+
+    /// Returns `true` if it matters that the publisher no longer offers the upgrade's image. It
+    /// does not if the upgrade is returning to an image with which it has completed before.
+    pub(super) fn heeds_withdrawal(self, upgrade: &Operation) -> bool {
+        matches!(self, Self::Waiting | Self::FailedUnchanged)
+            && !upgrade.status.has_completed_with(upgrade.image())
+    }
+}
+
+fn has_failed_unchanged(node: &NodeStatus) -> bool {
+    node.phase == NodePhase::Failed && node.state.is_some_and(|state| !state.is_changed())
+}
+
+/// Returns `true` if the upgrade is unfinished, and a node is past its preflight. Preflights do not
+/// count, because they also run while the upgrade waits for a maintenance window.
+fn is_in_progress(upgrade: &Operation) -> bool {
+    upgrade.status.has_started_node() && !upgrade.is_finished()
+}
+
+/// Returns `true` if the upgrade was edited, has failed anew or is in progress, so that a plan for
+/// `read` must not be carried out. Other status changes, such as a refreshed preview, do not count.
+pub(super) fn has_changed(read: &Operation, current: &Operation) -> bool {
+    // The controller writes that annotation soon after the end of an attempt.
+    let edits = |upgrade: &Operation| {
+        let mut metadata = upgrade.metadata.clone();
+        metadata.resource_version = None;
+        let annotations = metadata.annotations.get_or_insert_default();
+        annotations.remove(ANNOTATION_FINISHED);
+        metadata
+    };
+    let failure = |upgrade: &Operation| {
+        let has_failed = upgrade.phase() == Some(UpgradePhase::Failed);
+        has_failed.then(|| upgrade.status.completion_time.clone())
+    };
+    edits(current) != edits(read) || failure(current) != failure(read) || is_in_progress(current)
+}
+
+/// Returns the digest that the upgrade installs, if that is decided.
+pub(super) fn current_digest(upgrade: &Operation) -> Option<&str> {
+    let image = upgrade.image();
+    let status = &upgrade.status;
+    // After a retry, the resolved image has the digest in its name.
+    let resolved = status
+        .image
+        .as_ref()
+        .filter(|resolved| resolved.name.split('@').next() == Some(image));
+    let recorded = status.history.first().filter(|last| last.image == image);
+    digest_in(image)
+        .or_else(|| resolved?.digest.as_deref())
+        .or_else(|| recorded?.image_digest())
+}
+
+/// Returns the completed attempt that precedes this one, if a return to it changes no node.
+pub(super) fn preceding_attempt(upgrade: &Operation) -> Option<&HistoryEntry> {
+    let has_image = |node: &NodeStatus| match node.phase {
+        NodePhase::Completed => node.reason != Some(NodeReason::Skipped) || node.is_up_to_date(),
+        NodePhase::Pending | NodePhase::Preflight | NodePhase::Running | NodePhase::Failed => false,
+    };
+    let status = &upgrade.status;
+    if status.node_statuses.values().any(has_image) {
+        return None;
+    }
+    let mut history = status.history.iter();
+    let preceding = history.find(|entry| entry.image != upgrade.image())?;
+    preceding.is_completed().then_some(preceding)
+}
+
+/// The images that are not set again, as `TAG` or `TAG@DIGEST`: all that the upgrade has left
+/// behind, because they have failed, or an administrator has returned from them.
+pub(super) struct Tried(Vec<String>);
+
+impl Tried {
+    pub(super) fn from_upgrade(upgrade: &Operation) -> Self {
+        let mut images = UpdateRecord::from_upgrade(upgrade).rejected;
+        images.extend(upgrade.status.history.iter().map(entry_name));
+        Self(images)
+    }
+
+    pub(super) fn tags(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter_map(|image| image.split('@').next())
+    }
+
+    pub(super) fn has_digest(&self, digest: &str) -> bool {
+        self.0.iter().any(|image| digest_in(image) == Some(digest))
+    }
+
+    pub(super) fn explain(image: &str) -> String {
+        format!("{image} was tried before, so it is not set again.")
+    }
+}
+
+fn entry_name(entry: &HistoryEntry) -> String {
+    short_name(&entry.image, entry.digest.as_deref())
+}
+
+/// What the registry has for an upgrade.
+#[derive(Debug)]
+pub(super) enum Offer {
+    /// This image follows that of the upgrade.
+    Newer(String),
+    /// No image follows, for this reason.
+    Nothing(String),
+    /// No image follows, and the one that the upgrade would install is no longer offered.
+    Withdrawn {
+        /// The image of the [preceding attempt](preceding_attempt).
+        previous: Option<String>,
+    },
+}
+
+/// What `--latest` changes in the upgrade.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Keep,
+    /// Sets this image.
+    Set(String),
+    /// Sets this image, and ends the pause that an earlier run has set.
+    Resume(String),
+    Retry,
+    Pause,
+}
+
+/// The outcome of a run.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub action: Action,
+    /// The sentences that explain the action.
+    pub reasons: Vec<String>,
+    /// What to store together with the action.
+    pub record: UpdateRecord,
+    /// Why the command fails, although it carries out the action.
+    pub error: Option<String>,
+}
+
+/// Decides what a run does. `status` is the command that shows the upgrade.
+pub(super) fn decide(
+    upgrade: &Operation,
+    stage: Stage,
+    offer: Offer,
+    status: &str,
+    now: Timestamp,
+) -> Plan {
+    let image = upgrade.image();
+    let before = UpdateRecord::from_upgrade(upgrade);
+    let failures = match stage {
+        Stage::Completed => 0,
+        Stage::Waiting | Stage::InProgress => before.failures,
+        Stage::FailedUnchanged | Stage::RolledBack => before.failures.saturating_add(1),
+    };
+    let mut error = (failures >= LASTING_FAILURES).then(|| {
+        format!(
+            "{failures} attempts of {upgrade} in a row have failed. Updates go on, but the cause \
+             probably needs you. See {status}."
+        )
+    });
+    let mut reasons = Vec::new();
+    let set = |image: String| {
+        if before.paused {
+            Action::Resume(image)
+        } else {
+            Action::Set(image)
+        }
+    };
+    let action = match (offer, time_until_retry(upgrade, stage, now)) {
+        (
+            Offer::Withdrawn {
+                previous: Some(previous),
+            },
+            _,
+        ) => {
+            reasons.push(format!(
+                "{image} was withdrawn, so the upgrade returns to {previous}."
+            ));
+            set(previous)
+        }
+        (Offer::Withdrawn { previous: None }, _) => {
+            let effect = match stage {
+                Stage::Waiting => "is paused",
+                _ => "is not retried",
+            };
+            error = Some(format!(
+                "{image} was withdrawn, and a return to an earlier image could reboot nodes. \
+                 {upgrade} {effect}. Wait for the next release, or set an image by hand."
+            ));
+            if stage == Stage::Waiting && upgrade.spec["paused"] != true {
+                Action::Pause
+            } else {
+                Action::Keep
+            }
+        }
+        (Offer::Newer(_) | Offer::Nothing(_), Some(left)) => {
+            reasons.push(format!(
+                "It has failed only on unchanged nodes. The next attempt is due in {}. See \
+                 {status}.",
+                duration(left.as_secs())
+            ));
+            Action::Keep
+        }
+        (Offer::Newer(next), None) => set(next),
+        (Offer::Nothing(why), None) => {
+            reasons.push(why);
+            match stage {
+                Stage::FailedUnchanged => Action::Retry,
+                // The image is offered again.
+                Stage::Waiting if before.paused => set(image.to_owned()),
+                Stage::RolledBack => {
+                    reasons.push("Its image has failed, and was rolled back.".to_owned());
+                    Action::Keep
+                }
+                Stage::Completed | Stage::Waiting | Stage::InProgress => Action::Keep,
+            }
+        }
+    };
+    let next_image = match &action {
+        Action::Set(next) | Action::Resume(next) => next,
+        Action::Keep | Action::Retry | Action::Pause => image,
+    };
+    let record = UpdateRecord {
+        image: next_image.to_owned(),
+        failures,
+        paused: action == Action::Pause,
+        rejected: rejected(upgrade, before.rejected, next_image),
+    };
+    Plan {
+        action,
+        reasons,
+        record,
+        error,
+    }
+}
+
+/// Returns how long an upgrade that has failed on unchanged nodes still has to wait.
+fn time_until_retry(upgrade: &Operation, stage: Stage, now: Timestamp) -> Option<SignedDuration> {
+    let failed_at = upgrade.status.completion_time.as_ref()?;
+    let left = RETRY_DELAY.saturating_sub(now.duration_since(failed_at.0));
+    (stage == Stage::FailedUnchanged && left.is_positive()).then_some(left)
+}
+
+/// Adds the failed images of the history to those that are `known`. An entry leaves the history
+/// only for a new image, so it is enough to do this with each change.
+fn rejected(upgrade: &Operation, known: Vec<String>, next_image: &str) -> Vec<String> {
+    let mut images: Vec<String> = upgrade
+        .status
+        .history
+        .iter()
+        .filter(|entry| entry.result == UpgradeResult::Failed && entry.image != next_image)
+        .map(entry_name)
+        .filter(|image| !known.contains(image))
+        .collect();
+    images.extend(known);
+    images.truncate(MAX_REJECTED);
+    images
+}

@@ -1,0 +1,65 @@
+//! What `upgrade --latest` remembers between its runs, in an annotation on the upgrade. Pure.
+
+use api_types::names::ANNOTATION_AUTO_UPDATE;
+use api_types::nodeop::digest_in;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::state::operation::Operation;
+
+/// The value of the annotation, as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct UpdateRecord {
+    /// The `spec.image` that `failures` and `paused` describe.
+    pub image: String,
+    /// The number of attempts in a row that have failed before the current one.
+    pub failures: u32,
+    /// Whether the command has paused the upgrade, because its image was withdrawn.
+    pub paused: bool,
+    /// The images that have failed, or that an administrator has replaced, as `TAG` or
+    /// `TAG@DIGEST`, newest first. `status.history` loses them after ten further images and in a
+    /// restore, and never has those that no node has started.
+    pub rejected: Vec<String>,
+}
+
+impl UpdateRecord {
+    /// Reads the record. If an administrator has set another image since, the recorded one counts
+    /// as rejected, and its failures and its pause no longer apply. A missing or malformed
+    /// annotation is an empty record.
+    pub(crate) fn from_upgrade(upgrade: &Operation) -> Self {
+        let annotations = upgrade.metadata.annotations.as_ref();
+        let stored: Self = annotations
+            .and_then(|all| serde_json::from_str(all.get(ANNOTATION_AUTO_UPDATE)?).ok())
+            .unwrap_or_default();
+        if stored.image == upgrade.image() {
+            return stored;
+        }
+        let mut rejected = stored.rejected;
+        if !stored.image.is_empty() {
+            rejected.insert(0, short_name(&stored.image, None));
+        }
+        Self {
+            image: upgrade.image().to_owned(),
+            rejected,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the annotations of a merge patch that stores the record.
+    pub(crate) fn annotations(&self) -> Value {
+        json!({ANNOTATION_AUTO_UPDATE: json!(self).to_string()})
+    }
+}
+
+/// Returns an image as `TAG` or `TAG@DIGEST`, by which it is also recognized in a mirror.
+/// `resolved` is the digest of an image that names none.
+pub(crate) fn short_name(image: &str, resolved: Option<&str>) -> String {
+    let name = image.split('@').next().unwrap_or_default();
+    let last = name.rsplit('/').next().unwrap_or_default();
+    let (_, tag) = last.split_once(':').unwrap_or_default();
+    match digest_in(image).or(resolved) {
+        Some(digest) => format!("{tag}@{digest}"),
+        None => tag.to_owned(),
+    }
+}
