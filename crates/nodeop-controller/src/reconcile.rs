@@ -4,7 +4,7 @@
 //! them to the status. So every action is recorded before it is taken, and a crash repeats at most
 //! one pass.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem;
 
 use api_types::conditions::{Reason, types};
@@ -138,16 +138,7 @@ async fn advance(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
         return read(context, node_op).await;
     }
 
-    let mut pass = observe(context, node_op, &mut rollout).await?;
-    let entries = recheck::reopen(&before.node_statuses, &pass.nodes, &pass.owner, pass.now);
-    pass.due_nodes = selection::due_nodes(&view(&pass, &selector, &entries));
-    pass.earlier_node = earlier_node(&view(&pass, &selector, &entries));
-    pass.is_control_plane_pending =
-        selection::is_control_plane_pending(&view(&pass, &selector, &entries));
-    pass.repairs = selection::repairs(&view(&pass, &selector, &entries));
-    pass.next_repair = selection::next_repair(&view(&pass, &selector, &entries));
-    pass.has_stopped = selection::has_stopped(&view(&pass, &selector, &entries));
-    pass.stalled_for = selection::stalled_for(&view(&pass, &selector, &entries));
+    let (pass, entries) = observe(context, node_op, &selector, &before, &mut rollout).await?;
     let (mut entries, errors) = reconcile_nodes(&pass, &entries).await;
     uncordon_last_nodes(&pass, &mut entries).await?;
     let decision = decide(&pass, &selector, &entries, rollout).await?;
@@ -277,40 +268,58 @@ fn is_replaced(node_op: &NodeOp) -> bool {
     annotation(node_op, ANNOTATION_REPLACED) == Some(VALUE_TRUE)
 }
 
+/// Returns what the pass works with: its context, and the entries of the status, in which the nodes
+/// that need a recheck are in progress again.
 async fn observe<'a>(
     context: &'a Context,
     node_op: &'a NodeOp,
+    selector: &Selector,
+    status: &NodeOpStatus,
     rollout: &mut RolloutStatus,
-) -> Result<ReconcileContext<'a>> {
+) -> Result<(ReconcileContext<'a>, Entries)> {
     let now = context.requests.now();
     let owner = Owner::from_node_op(node_op);
     let nodes = context.nodes();
-    Ok(ReconcileContext {
-        context,
+    let others = OtherOperations::from_cache(context, &owner, &node_op.spec, &nodes);
+    let closed_gates = gates::closed_gates(context, node_op, rollout, now).await?;
+    let entries = recheck::reopen(&status.node_statuses, &nodes, &owner, now);
+    let view = View {
         node_op,
-        others: OtherOperations::from_cache(context, &owner, &node_op.spec, &nodes),
-        owner,
-        nodes,
-        closed_gates: gates::closed_gates(context, node_op, rollout, now).await?,
-        due_nodes: BTreeSet::new(),
-        earlier_node: None,
-        repairs: BTreeSet::new(),
-        next_repair: None,
-        failed_upgraded_nodes: Mutex::default(),
-        has_stopped: false,
-        stalled_for: None,
-        is_control_plane_pending: false,
+        selector,
+        nodes: &nodes,
+        entries: &entries,
+        busy_nodes: &others.busy_nodes,
+        closed_gate: closed_gates.first(),
+        own_node: context.own_node.as_deref(),
+        now,
+    };
+    let pass = ReconcileContext {
+        due_nodes: selection::due_nodes(&view),
+        earlier_node: earlier_node(&view),
+        has_stopped: selection::has_stopped(&view),
+        repairs: selection::repairs(&view),
+        next_repair: selection::next_repair(&view),
+        stalled_for: selection::stalled_for(&view),
+        is_control_plane_pending: selection::is_control_plane_pending(&view),
         is_replaced: is_replaced(node_op),
         observed: ObservedTime {
             leads_for: SignedDuration::try_from(context.leads_since.elapsed()).unwrap_or_default(),
             outages: context.outages.past(),
         },
         image: Mutex::new(image::recorded(node_op).cloned()),
+        failed_upgraded_nodes: Mutex::default(),
         pdbs: Mutex::default(),
         volumes: OnceCell::new(),
         pod_events: OnceCell::new(),
+        context,
+        node_op,
+        owner,
+        nodes,
+        others,
+        closed_gates,
         now,
-    })
+    };
+    Ok((pass, entries))
 }
 
 /// Returns the node whose recheck holds back all commands and reboots. A failed recheck does so

@@ -144,8 +144,12 @@ async fn can_spare(world: &mut World) -> bool {
     let node_op: NodeOp = parse(&world.get(NODE_OP));
 
     let mut rollout = RolloutStatus::default();
-    let pass = observe(world.context(), &node_op, &mut rollout).await;
-    let blocker = control_plane::blocker(&pass.unwrap(), "cp-2").await;
+    let selector = Selector::default();
+    let status = world.status();
+    let (pass, _) = observe(world.context(), &node_op, &selector, &status, &mut rollout)
+        .await
+        .unwrap();
+    let blocker = control_plane::blocker(&pass, "cp-2").await;
     blocker.unwrap().is_none()
 }
 
