@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use api_types::nodeop::NodeReason;
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
 use super::facts::Facts;
 use super::pdb;
@@ -31,6 +30,8 @@ pub(super) struct PodChoice {
     pub held: Vec<RemainingPod>,
     /// Pods that the options forbid evicting, and that may not stay either.
     pub forbidden: Vec<RemainingPod>,
+    /// The Pods in `evict` whose eviction can never be allowed.
+    pub always_denied: Vec<RemainingPod>,
     /// The kept and held Pods that have a PVC.
     pub with_pvcs: Vec<RemainingPod>,
     /// The workloads that have a Pod here whose PDB requires Pods.
@@ -50,7 +51,7 @@ pub(super) fn choose(pods: Vec<Pod>, facts: &Facts<'_>) -> PodChoice {
     let mut choice = PodChoice::default();
     for pod in pods {
         let rule = Rule::for_pod(&pod, facts);
-        if facts.constraints.goes_down_with_node(&pod, facts.target) {
+        if rule.group().goes_down_with_node(facts.target) {
             let losses = facts.losses_of(&pod);
             choice
                 .staying_pdbs
@@ -88,15 +89,33 @@ impl PodChoice {
                 ..RemainingPod::new(&pod, why)
             }),
             Action::FailNode => self.forbidden.push(RemainingPod::blocked(&pod, why)),
+            Action::FailNodeOrEvict => {
+                self.always_denied.push(RemainingPod::blocked(&pod, why));
+                self.add_eviction(pod, rule);
+            }
             Action::AwaitReplacement => {
                 count_if_ready(&mut self.leaving_ready, &pod);
                 let left = RemainingPod::new(&pod, why);
                 self.last_ready.push((pod, left));
             }
-            Action::Evict => {
-                count_if_ready(&mut self.leaving_ready, &pod);
-                self.evict.push((pod, rule));
-            }
+            Action::Evict => self.add_eviction(pod, rule),
+        }
+    }
+
+    fn add_eviction(&mut self, pod: Pod, rule: Rule) {
+        count_if_ready(&mut self.leaving_ready, &pod);
+        self.evict.push((pod, rule));
+    }
+
+    /// Returns what would block the drain permanently, if something does.
+    pub(super) fn permanent_blocker(&self) -> Option<(NodeReason, String)> {
+        if !self.forbidden.is_empty() {
+            let message = format!("the drain may not evict {}", describe_pods(&self.forbidden));
+            Some((NodeReason::DrainForbidden, message))
+        } else if !self.always_denied.is_empty() {
+            Some((NodeReason::DrainBlocked, describe_pods(&self.always_denied)))
+        } else {
+            None
         }
     }
 
@@ -179,25 +198,4 @@ impl KeptPods {
             tracing::info!(pod, rule = <&str>::from(rule), why, "kept a pod");
         }
     }
-}
-
-/// Returns what would block the drain permanently, if something does.
-pub(super) fn permanent_blocker(
-    choice: &PodChoice,
-    pdbs: &[PodDisruptionBudget],
-) -> Option<(NodeReason, String)> {
-    if !choice.forbidden.is_empty() {
-        let pods = describe_pods(&choice.forbidden);
-        let message = format!("the drain may not evict {pods}");
-        return Some((NodeReason::DrainForbidden, message));
-    }
-    let blocked: Vec<RemainingPod> = choice
-        .evict
-        .iter()
-        .filter_map(|(pod, _)| {
-            let why = pdb::permanent_blocker(&pdb::covering(pdbs, pod), pod)?;
-            Some(RemainingPod::blocked(pod, why))
-        })
-        .collect();
-    (!blocked.is_empty()).then(|| (NodeReason::DrainBlocked, describe_pods(&blocked)))
 }

@@ -8,7 +8,6 @@ use k8s_openapi::api::core::v1::{Node, NodeSelector, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use operator_runtime::untrusted;
 
 use super::losses::Loss;
 use super::pdb;
@@ -37,9 +36,26 @@ pub(super) struct Facts<'a> {
     pub awaited_volumes: BTreeSet<PvcName>,
     /// For each workload that waits for a replacement, the name of its last Ready Pod.
     pub last_ready: BTreeMap<Workload, String>,
+    /// The Pods whose PDB covers only a role, such as the primary, as `namespace/name`. Their
+    /// operator moves that role to another Pod when it sees the cordon.
+    pub covered_by_role: BTreeSet<String>,
 }
 
-impl Facts<'_> {
+impl<'a> Facts<'a> {
+    /// Returns the facts that decide the group of a Pod's rule, without those that only choose a
+    /// rule within the group.
+    pub(super) fn new(target: &'a Target<'a>, constraints: &'a Constraints) -> Self {
+        Self {
+            target,
+            constraints,
+            losses: Vec::new(),
+            served_elsewhere: BTreeSet::new(),
+            awaited_volumes: BTreeSet::new(),
+            last_ready: BTreeMap::new(),
+            covered_by_role: BTreeSet::new(),
+        }
+    }
+
     /// Returns the PDBs that the API server would apply to an eviction of the Pod.
     pub(super) fn pdbs_of(&self, pod: &Pod) -> Vec<&PodDisruptionBudget> {
         pdb::covering(&self.constraints.pdbs, pod)
@@ -134,14 +150,6 @@ impl Target<'_> {
             .find(|own| is_in_own_namespace && own == app)
     }
 
-    /// Returns `true` if the drain has to choose between evicting and keeping the Pod.
-    pub(super) fn is_candidate(&self, pod: &Pod) -> bool {
-        untrusted::unreadable_reason(pod).is_none()
-            && !self.is_exempt(pod)
-            && !self.is_own(pod)
-            && pod.metadata.deletion_timestamp.is_none()
-    }
-
     /// Returns `true` if the scheduler has put the Pod on the node in spite of the cordon.
     pub(super) fn has_passed_cordon(&self, pod: &Pod) -> bool {
         self.is_new(pod) && controller(&pod.metadata).is_some() && placement::tolerates_cordon(pod)
@@ -212,20 +220,6 @@ impl Constraints {
             Mobility::Movable
         } else {
             Mobility::Pinned
-        }
-    }
-
-    /// Returns `true` if the Pod's PDBs lose it until the node is back from its reboot. An unready
-    /// Pod whose eviction they deny does not count, because they have lost it already.
-    pub(super) fn goes_down_with_node(&self, pod: &Pod, target: &Target<'_>) -> bool {
-        if !target.reboots || !target.is_candidate(pod) {
-            return false;
-        }
-        match self.mobility(pod, target) {
-            Mobility::Returns => true,
-            _ if pdb::blocks_unready_pod(&self.pdbs, pod) => false,
-            Mobility::Pinned => true,
-            Mobility::Movable => target.forbidding_option(pod).is_some(),
         }
     }
 }

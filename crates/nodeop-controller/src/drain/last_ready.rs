@@ -12,6 +12,7 @@ use operator_runtime::api::Result;
 
 use super::facts::{Constraints, Mobility, Target};
 use super::pod::pvc_names;
+use super::rules::Group;
 use super::{pdb, read};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -113,20 +114,24 @@ pub(super) async fn find(
 
 /// Returns the workloads whose Ready Pods can move, and that no PDB protects on this node.
 fn unprotected(pods: &[Pod], constraints: &Constraints, target: &Target<'_>) -> BTreeSet<Workload> {
-    let workloads_where = |matches: &dyn Fn(&Pod) -> bool| -> BTreeSet<Workload> {
+    let workloads_where = |matches: &dyn Fn(&Pod, Group) -> bool| -> BTreeSet<Workload> {
         pods.iter()
-            .filter(|pod| is_available(pod) && target.is_candidate(pod))
-            .filter(|pod| target.forbidding_option(pod).is_none() && matches(pod))
+            .filter(|pod| is_available(pod))
+            .filter(|pod| matches(pod, Group::for_pod(pod, target, constraints)))
             .filter_map(Workload::for_long_running_pod)
             .collect()
     };
-    let movable = workloads_where(&|pod| {
-        pdb::covering(&constraints.pdbs, pod).is_empty()
+    let movable = workloads_where(&|pod, group| {
+        group == Group::Movable
+            && pdb::covering(&constraints.pdbs, pod).is_empty()
             && constraints.mobility(pod, target) == Mobility::Movable
     });
     // A database may have a PDB only for its primary, which cannot hand over until the replica on
     // the same node has moved. If that replica waited too, the drain would deadlock.
-    let protected = workloads_where(&|pod| pdb::is_protected(&constraints.pdbs, pod));
+    let protected = workloads_where(&|pod, group| {
+        !matches!(group, Group::Decided | Group::KeptByOption)
+            && pdb::is_protected(&constraints.pdbs, pod)
+    });
     &movable - &protected
 }
 

@@ -7,10 +7,9 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use operator_runtime::api::Result;
 
-use super::choose::{KeptPods, PodChoice, choose, permanent_blocker};
+use super::choose::{KeptPods, PodChoice, choose};
 use super::pod::{RemainingPod, describe_pods};
 use super::{last_ready, pdb, read};
-use crate::context::Context;
 use crate::context::drain_memory_limit::Reservation;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::workloads::record::RecordedWorkloads;
@@ -153,20 +152,8 @@ impl DrainPlan {
     }
 
     /// Returns what would block the drain permanently. This is checked before the cordon.
-    ///
-    /// A PDB that covers only some Pods of a workload, such as the primary of a database, does not
-    /// count: the workload's operator moves that role to another Pod when it sees the cordon.
-    pub(crate) async fn permanent_blocker(
-        mut self,
-        context: &Context,
-    ) -> Result<Option<(NodeReason, String)>> {
-        let pdbs = &self.pdbs;
-        let blocked = &mut self.choice.evict;
-        blocked.retain(|(pod, _)| pdb::permanent_blocker(&pdb::covering(pdbs, pod), pod).is_some());
-        // One deadline for all lists, however many namespaces a tenant has.
-        let request = read::remove_pods_with_sibling_outside(context, blocked, pdbs);
-        context.requests.read("list pods", request).await?;
-        Ok(permanent_blocker(&self.choice, &self.pdbs))
+    pub(crate) fn permanent_blocker(&self) -> Option<(NodeReason, String)> {
+        self.choice.permanent_blocker()
     }
 }
 

@@ -38,10 +38,15 @@ impl RemainingPod {
     pub(super) fn new(pod: &Pod, why: impl Into<String>) -> Self {
         Self {
             is_blocked: false,
-            pod: format!("{}/{}", pod.namespace().unwrap_or_default(), name(pod)),
+            pod: full_name(pod),
             why: why.into(),
         }
     }
+}
+
+/// Returns `namespace/name`.
+pub(super) fn full_name(pod: &Pod) -> String {
+    format!("{}/{}", pod.namespace().unwrap_or_default(), name(pod))
 }
 
 /// Returns `2 Pods: shop/db-0 (WHY), shop/web-1 (WHY)`. Pods that are blocked come first.

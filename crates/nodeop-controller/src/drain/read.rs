@@ -2,7 +2,7 @@
 //!
 //! Each kind of object is read only if some Pod of the node depends on it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -19,8 +19,8 @@ use operator_runtime::untrusted;
 use super::facts::{Constraints, Facts, Mobility, PvcName, Target};
 use super::losses::Loss;
 use super::pdb;
-use super::pod::{ANNOTATION_MIRROR, is_terminal, pvc_names, volumes};
-use super::rules::Rule;
+use super::pod::{ANNOTATION_MIRROR, full_name, is_terminal, pvc_names, volumes};
+use super::rules::{Group, Rule};
 use crate::annotations::claims::cordoned_by;
 use crate::context::Context;
 use crate::context::drain_memory_limit::{Reservation, Size};
@@ -76,12 +76,12 @@ async fn read_within(
     reservation: &mut Reservation,
 ) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>)> {
     let pods = pods(pass.context, target.node, reservation).await?;
+    let nothing_read = Constraints::default();
     let disrupted: Vec<&Pod> = pods
         .iter()
-        .filter(|pod| target.is_candidate(pod))
         .filter(|pod| {
-            target.reboots
-                || (target.forbidding_option(pod).is_none() && !target.has_passed_cordon(pod))
+            let group = Group::for_pod(pod, target, &nothing_read);
+            group == Group::Movable || group.goes_down_with_node(target)
         })
         .collect();
     let pdbs = pdbs_of(pass, &disrupted, reservation).await?;
@@ -97,59 +97,62 @@ pub(super) async fn constraints(
     pdbs: Vec<PodDisruptionBudget>,
     replicated: &BTreeSet<Workload>,
 ) -> Result<Constraints> {
-    let may_leave: Vec<&Pod> = pods
-        .iter()
-        .filter(|pod| target.is_candidate(pod) && !target.has_passed_cordon(pod))
-        .filter(|pod| !(target.reboots && pdb::blocks_unready_pod(&pdbs, pod)))
-        .collect();
-    let does_mobility_matter = |pod: &Pod| {
-        let has_pdb = !pdb::covering(&pdbs, pod).is_empty();
-        if target.reboots {
-            has_pdb || target.forbidding_option(pod).is_none()
-        } else {
-            !has_pdb
-                && Workload::for_long_running_pod(pod)
-                    .is_some_and(|workload| replicated.contains(&workload))
-        }
-    };
-    let mut volumes = HashMap::new();
-    if may_leave.iter().any(|pod| {
-        pvc_names(pod).next().is_some()
-            && does_mobility_matter(pod)
-            && target.fits_elsewhere(pod, &volumes)
-    }) {
-        volumes.extend(
-            volumes_of_cluster(pass)
-                .await?
-                .iter()
-                .filter_map(node_affinity),
-        );
-    }
-
-    // Only the owner's Pod template shows that a Pod bypasses the scheduler. Reading the owner is
-    // worth a request if the Pod has appeared since the cordon, or if its PDB would otherwise fail
-    // the node.
-    let blocks = |pod: &Pod| pdb::permanent_blocker(&pdb::covering(&pdbs, pod), pod).is_some();
-    let possibly_bound = may_leave
-        .into_iter()
-        .filter(|pod| target.is_new(pod) || (target.reboots && blocks(pod)))
-        .filter(|pod| target.forbidding_option(pod).is_none())
-        .filter(|pod| !target.reboots || target.fits_elsewhere(pod, &volumes))
-        .filter_map(Workload::for_long_running_pod)
-        .collect();
-    let bound = bound_workloads(pass.context, target.node, possibly_bound).await?;
-
     let mut constraints = Constraints {
         pdbs,
-        volumes,
-        bound,
+        ..Constraints::default()
     };
+    if pods
+        .iter()
+        .any(|pod| may_be_pinned_by_volume(pod, target, &constraints, replicated))
+    {
+        let volumes = volumes_of_cluster(pass).await?;
+        constraints.volumes = volumes.iter().filter_map(node_affinity).collect();
+    }
+    let possibly_bound = pods
+        .iter()
+        .filter(|pod| may_be_bound(pod, target, &constraints))
+        .filter_map(Workload::for_long_running_pod)
+        .collect();
+    constraints.bound = bound_workloads(pass.context, target.node, possibly_bound).await?;
     let staying = staying(pods, &constraints, target);
     discount_finished_pods(pass.context, &staying, &mut constraints.pdbs).await?;
     Ok(constraints)
 }
 
-/// Reads what the rules for pinned Pods depend on, and returns all facts.
+/// Returns `true` if the node affinity of a volume could change the Pod's rule.
+fn may_be_pinned_by_volume(
+    pod: &Pod,
+    target: &Target<'_>,
+    constraints: &Constraints,
+    replicated: &BTreeSet<Workload>,
+) -> bool {
+    if pvc_names(pod).next().is_none() || constraints.mobility(pod, target) != Mobility::Movable {
+        return false;
+    }
+    let has_pdb = !pdb::covering(&constraints.pdbs, pod).is_empty();
+    match Group::for_pod(pod, target, constraints) {
+        Group::Movable if target.reboots => true,
+        // Without a reboot, a pinned Pod is evicted too, but it is never `LastReady`.
+        Group::Movable => {
+            !has_pdb
+                && Workload::for_long_running_pod(pod)
+                    .is_some_and(|workload| replicated.contains(&workload))
+        }
+        // A pinned Pod is never `Forbidden`.
+        Group::KeptByOption => target.reboots && has_pdb,
+        Group::Decided | Group::Returns | Group::Pinned => false,
+    }
+}
+
+/// Returns `true` if the Pod's owner is worth a request, to learn whether its template names the
+/// node: the Pod has appeared since the cordon, or its PDB would otherwise fail the node.
+fn may_be_bound(pod: &Pod, target: &Target<'_>, constraints: &Constraints) -> bool {
+    let rule = Rule::for_pod(pod, &Facts::new(target, constraints));
+    (rule.group() == Group::Movable && target.is_new(pod))
+        || (rule == Rule::AlwaysDenied && target.reboots)
+}
+
+/// Reads what chooses a rule within its group, and returns all facts.
 pub(super) async fn facts<'a>(
     pass: &ReconcileContext<'_>,
     target: &'a Target<'a>,
@@ -163,11 +166,8 @@ pub(super) async fn facts<'a>(
     let pinned: Vec<&Pod> = if target.is_only_node() {
         Vec::new()
     } else {
-        staying
-            .iter()
-            .copied()
-            .filter(|pod| target.forbidding_option(pod).is_none())
-            .filter(|pod| constraints.mobility(pod, target) == Mobility::Pinned)
+        pods.iter()
+            .filter(|pod| Group::for_pod(pod, target, constraints) == Group::Pinned)
             .collect()
     };
     Ok(Facts {
@@ -180,6 +180,7 @@ pub(super) async fn facts<'a>(
         served_elsewhere: served_elsewhere(pass, target.node, &pinned, pdbs, &record.ready).await?,
         awaited_volumes: awaited_volumes(pass, target.node, pods, &pinned, pdbs).await?,
         last_ready,
+        covered_by_role: covered_by_role(pass.context, target, pods, constraints).await?,
     })
 }
 
@@ -190,7 +191,7 @@ pub(super) fn staying<'a>(
     target: &Target<'_>,
 ) -> Vec<&'a Pod> {
     pods.iter()
-        .filter(|pod| constraints.goes_down_with_node(pod, target))
+        .filter(|pod| Group::for_pod(pod, target, constraints).goes_down_with_node(target))
         .collect()
 }
 
@@ -465,26 +466,44 @@ pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
     Some(pod)
 }
 
-/// Removes each Pod whose controller has another running Pod that the Pod's only PDB does not
-/// select. Such a PDB covers only a role, such as the primary, which an operator can move.
-pub(super) async fn remove_pods_with_sibling_outside(
+/// Returns [`Facts::covered_by_role`]. After the cordon, the drain requests these evictions in any
+/// case, so it saves the lists.
+async fn covered_by_role(
     context: &Context,
-    pods: &mut Vec<(Pod, Rule)>,
-    pdbs: &[PodDisruptionBudget],
-) -> kube::Result<()> {
-    let mut candidates: Vec<(&Pod, OwnerId, &PodDisruptionBudget)> = Vec::new();
-    for (pod, _) in pods.iter() {
-        if let [pdb] = pdb::covering(pdbs, pod)[..]
+    target: &Target<'_>,
+    pods: &[Pod],
+    constraints: &Constraints,
+) -> Result<BTreeSet<String>> {
+    let facts = Facts::new(target, constraints);
+    let mut denied = Vec::new();
+    for pod in pods {
+        if target.since.is_none()
+            && Rule::for_pod(pod, &facts) == Rule::AlwaysDenied
+            && let [pdb] = pdb::covering(&constraints.pdbs, pod)[..]
             && let Some(owner) = OwnerId::named_by(&pod.metadata)
         {
-            candidates.push((pod, owner, pdb));
+            denied.push((pod, owner, pdb));
         }
     }
+    if denied.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    // One deadline for all lists, however many namespaces a tenant has.
+    let request = with_sibling_outside(context, denied);
+    context.requests.read("list pods", request).await
+}
+
+/// Returns the names of the Pods whose controller has another running Pod that their PDB does not
+/// select.
+async fn with_sibling_outside(
+    context: &Context,
+    mut candidates: Vec<(&Pod, OwnerId, &PodDisruptionBudget)>,
+) -> kube::Result<BTreeSet<String>> {
     let namespaces: BTreeSet<String> = candidates
         .iter()
         .filter_map(|(pod, ..)| pod.namespace())
         .collect();
-    let mut removed = BTreeSet::new();
+    let mut found = BTreeSet::new();
     for namespace in namespaces {
         let params = ListParams::default().fields(&format!("metadata.namespace={namespace}"));
         let mut others = pin!(context.requests.stream::<Pod>(&params));
@@ -496,11 +515,10 @@ pub(super) async fn remove_pods_with_sibling_outside(
             let siblings = candidates.extract_if(.., |(_, owner, pdb)| {
                 controller.as_ref() == Some(owner) && !pdb::selects(pdb, &other)
             });
-            removed.extend(siblings.map(|(pod, ..)| (pod.namespace(), pod.name_any())));
+            found.extend(siblings.map(|(pod, ..)| full_name(pod)));
         }
     }
-    pods.retain(|(pod, _)| !removed.contains(&(pod.namespace(), pod.name_any())));
-    Ok(())
+    Ok(found)
 }
 
 /// Returns the namespace and name of each PVC whose volume is attached to the node.

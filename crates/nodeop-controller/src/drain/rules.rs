@@ -7,10 +7,10 @@ use k8s_openapi::api::core::v1::Pod;
 use operator_runtime::untrusted;
 use strum::{EnumIter, IntoEnumIterator as _, IntoStaticStr};
 
-use super::facts::{Facts, Mobility};
+use super::facts::{Constraints, Facts, Mobility, Target};
 use super::losses::Loss;
 use super::pdb;
-use super::pod::{explain_termination, is_stuck_terminating, pvc_names};
+use super::pod::{explain_termination, full_name, is_stuck_terminating, pvc_names};
 use crate::annotations::claims::claimed_by;
 use crate::state::observed::{name, phase};
 use crate::workloads::pods::is_available;
@@ -46,6 +46,11 @@ pub(super) enum Rule {
     /// `drainOptions` forbid its eviction: it has no controller and `force` is false, or an
     /// emptyDir and `deleteEmptyDirData` is false.
     KeptByOption,
+    /// Not pinned, but its eviction can never be allowed: it has several PDBs, or one that requires
+    /// all its Pods, as `minAvailable: 1` does with one replica. That one PDB does not count if it
+    /// is an operator's, covers only some Pods of the workload, or keeps a Job until its end. Several
+    /// PDBs also count for a pinned Pod if one of them is an operator's.
+    AlwaysDenied,
     /// Not pinned and without a PDB, and the last Ready Pod of a workload that had several.
     LastReady,
     /// Not pinned.
@@ -81,14 +86,51 @@ pub(super) enum Action {
     RestartInPlace,
     /// Fails the node if it is not cordoned yet, and otherwise blocks the drain.
     FailNode,
+    /// Fails the node if it is not cordoned yet, and otherwise keeps requesting the eviction.
+    FailNodeOrEvict,
     /// Waits until a replacement is Ready. The Pod is `Movable` from then on.
     AwaitReplacement,
     /// Requests the eviction until the Pod's PDB allows it.
     Evict,
 }
 
+/// Rules that differ only by facts which are expensive to read.
+///
+/// What a drain has to read depends on its Pods, and the rule of a Pod depends on what was read. So
+/// `read` applies the rules to the facts that it has so far, and the groups tell it what to read
+/// next. For example, a Pod with a PVC is in the group `Movable` at first, which makes the drain
+/// list the volumes. If its volume is local, the Pod is in the group `Pinned` from then on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Group {
+    /// No further fact matters, and no PDB loses the Pod because of the drain.
+    Decided,
+    /// The Pod's replacement would start on this node in spite of the cordon.
+    Returns,
+    /// `drainOptions` forbid the eviction.
+    KeptByOption,
+    /// The Pod has to leave.
+    Movable,
+    /// The Pod fits no other node, and the node reboots.
+    Pinned,
+}
+
+impl Group {
+    /// Returns the group of a Pod, as far as these constraints are known.
+    pub(super) fn for_pod(pod: &Pod, target: &Target<'_>, constraints: &Constraints) -> Self {
+        Rule::for_pod(pod, &Facts::new(target, constraints)).group()
+    }
+
+    /// Returns `true` if the Pod's PDBs lose it until the node is back from its reboot.
+    pub(super) fn goes_down_with_node(self, target: &Target<'_>) -> bool {
+        match self {
+            Self::Decided | Self::Movable => false,
+            Self::Returns | Self::KeptByOption | Self::Pinned => target.reboots,
+        }
+    }
+}
+
 impl Rule {
-    /// Returns the rule of a Pod.
+    /// Returns the rule of a Pod. No other code classifies the Pods of a drain.
     pub(super) fn for_pod(pod: &Pod, facts: &Facts<'_>) -> Self {
         let mobility = facts.constraints.mobility(pod, facts.target);
         Self::iter()
@@ -115,14 +157,37 @@ impl Rule {
                     && (!target.reboots || never_allowed_loss(pod, facts).is_some())
             }
             Self::KeptByOption => target.forbidding_option(pod).is_some(),
+            Self::AlwaysDenied => {
+                (can_move || is_left_to_operator(pod, facts)) && is_always_denied(pod, facts)
+            }
             Self::LastReady => can_move && is_last_ready(pod, facts),
             Self::Movable => can_move,
-            Self::OperatorDecides => !target.is_only_node() && pdb::is_managed(pdbs, pod),
+            Self::OperatorDecides => is_left_to_operator(pod, facts),
             Self::HandsOver => hands_over(pod, facts),
             Self::NeverEvictable => !can_ever_be_evicted(pod, facts),
             Self::FreesVolume => pvc_names(pod).any(|pvc| facts.awaited_volumes.contains(&pvc)),
             Self::SpareReplica => is_spare_replica(pod, facts),
             Self::Pinned => true,
+        }
+    }
+
+    pub(super) fn group(self) -> Group {
+        match self {
+            Self::Unreadable
+            | Self::Exempt
+            | Self::Own
+            | Self::StuckTerminating
+            | Self::Terminating
+            | Self::BrokenAndDenied => Group::Decided,
+            Self::Returns => Group::Returns,
+            Self::Forbidden | Self::KeptByOption => Group::KeptByOption,
+            Self::AlwaysDenied | Self::LastReady | Self::Movable => Group::Movable,
+            Self::OperatorDecides
+            | Self::HandsOver
+            | Self::NeverEvictable
+            | Self::FreesVolume
+            | Self::SpareReplica
+            | Self::Pinned => Group::Pinned,
         }
     }
 
@@ -135,6 +200,7 @@ impl Rule {
                 Action::RestartInPlace
             }
             Self::Forbidden => Action::FailNode,
+            Self::AlwaysDenied => Action::FailNodeOrEvict,
             Self::LastReady => Action::AwaitReplacement,
             Self::Movable
             | Self::OperatorDecides
@@ -156,6 +222,7 @@ impl Rule {
             Self::BrokenAndDenied => "It serves nothing, and the reboot may be its repair.",
             Self::Forbidden => "Changing the option would move it without an outage.",
             Self::KeptByOption => "An eviction would lose the Pod or its data.",
+            Self::AlwaysDenied => "The node would be cordoned until the drain times out.",
             Self::LastReady => "The workload would have an outage.",
             Self::Movable => "Its replacement starts on another node.",
             Self::OperatorDecides => "The operator lifts its PDB when another node has taken over.",
@@ -198,6 +265,7 @@ impl Rule {
                 pdb::display(never_allowed_loss(pod, facts)?.pdb)
             ),
             Self::Forbidden | Self::KeptByOption => target.forbidding_option(pod)?.to_owned(),
+            Self::AlwaysDenied => pdb::permanent_blocker(&facts.pdbs_of(pod), pod)?,
             Self::LastReady => {
                 let workload = Workload::for_long_running_pod(pod)?;
                 format!("the last Ready Pod of {workload}, until a replacement is Ready")
@@ -223,6 +291,15 @@ fn never_allowed_loss<'a>(pod: &Pod, facts: &'a Facts<'_>) -> Option<&'a Loss<'a
         .losses_of(pod)
         .into_iter()
         .find(|loss| !loss.may_become_allowed(pod))
+}
+
+fn is_always_denied(pod: &Pod, facts: &Facts<'_>) -> bool {
+    pdb::permanent_blocker(&facts.pdbs_of(pod), pod).is_some()
+        && !facts.covered_by_role.contains(&full_name(pod))
+}
+
+fn is_left_to_operator(pod: &Pod, facts: &Facts<'_>) -> bool {
+    !facts.target.is_only_node() && pdb::is_managed(&facts.constraints.pdbs, pod)
 }
 
 fn is_last_ready(pod: &Pod, facts: &Facts<'_>) -> bool {

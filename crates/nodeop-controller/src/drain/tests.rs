@@ -39,6 +39,7 @@ pub(super) struct Setting<'a> {
     pub served_elsewhere: BTreeSet<Workload>,
     pub awaited_volumes: BTreeSet<PvcName>,
     pub last_ready: BTreeMap<Workload, String>,
+    pub covered_by_role: BTreeSet<String>,
 }
 
 impl<'a> Setting<'a> {
@@ -72,6 +73,7 @@ impl<'a> Setting<'a> {
             served_elsewhere: BTreeSet::new(),
             awaited_volumes: BTreeSet::new(),
             last_ready: BTreeMap::new(),
+            covered_by_role: BTreeSet::new(),
         }
     }
 
@@ -89,6 +91,7 @@ impl<'a> Setting<'a> {
             served_elsewhere: self.served_elsewhere.clone(),
             awaited_volumes: self.awaited_volumes.clone(),
             last_ready: self.last_ready.clone(),
+            covered_by_role: self.covered_by_role.clone(),
         }
     }
 
@@ -337,7 +340,7 @@ fn permanent_blocker_names_forbidden_pods() {
     let setting = Setting::without_reboot(&options, &nodes);
     let bare = |name: &str| pod(&json!({"metadata": {"name": name, "ownerReferences": null}}));
     let choice = setting.choose(vec![bare("4"), bare("3"), bare("2"), bare("1")]);
-    let (reason, message) = permanent_blocker(&choice, &[]).unwrap();
+    let (reason, message) = choice.permanent_blocker().unwrap();
     let why = "(without a controller, spec.drainOptions.force is false)";
     assert_eq!(reason, NodeReason::DrainForbidden);
     assert_eq!(
@@ -348,7 +351,7 @@ fn permanent_blocker_names_forbidden_pods() {
         )
     );
     assert_eq!(
-        permanent_blocker(&setting.choose(vec![pod(&json!({}))]), &[]),
+        setting.choose(vec![pod(&json!({}))]).permanent_blocker(),
         None
     );
 }

@@ -338,7 +338,7 @@ async fn pod_findings<'a>(
                 }
                 let current = plan.current_blocker();
                 let current = current.map(|message| (NodeReason::DrainBlocked, message));
-                let blocker = plan.permanent_blocker(context).await?.or(current);
+                let blocker = plan.permanent_blocker().or(current);
                 found
                     .blockers
                     .extend(blocker.map(|(reason, message)| on_node(reason, message)));

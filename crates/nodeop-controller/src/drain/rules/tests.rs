@@ -21,6 +21,7 @@ enum Given {
     CordonedByHand,
     TemplateNamesNode,
     IsLastReady,
+    CoveredByRole,
     ServedElsewhere,
     VolumeIsAwaited,
 }
@@ -53,6 +54,7 @@ fn rule(given: &[Given]) -> Rule {
             Given::CordonedByHand => setting.target.stays_cordoned = true,
             Given::TemplateNamesNode => setting.constraints.bound = [workload()].into(),
             Given::IsLastReady => setting.last_ready = [(workload(), "web".to_owned())].into(),
+            Given::CoveredByRole => setting.covered_by_role = [full_name(&pods[0])].into(),
             Given::ServedElsewhere => setting.served_elsewhere = [workload()].into(),
             Given::VolumeIsAwaited => setting.awaited_volumes = pvc_names(&pods[0]).collect(),
             Given::Pod(_) | Given::OtherNode(_) | Given::OnlyNode => {}
@@ -79,6 +81,10 @@ fn new() -> Given {
 
 fn postgres() -> Given {
     Given::Pod(owner("postgresql.cnpg.io/v1", "Cluster", "c"))
+}
+
+fn job() -> Given {
+    Given::Pod(json!({"spec": {"restartPolicy": "Never"}}))
 }
 
 fn deleted_at(second: i64) -> Given {
@@ -111,7 +117,7 @@ fn documented_table_matches_rules() {
         Action::AwaitEnd => "Waits until it is gone.",
         Action::LeaveToReboot => "Leaves it to the reboot.",
         Action::RestartInPlace => "Lets it restart in place.",
-        Action::FailNode => "Fails the node before its cordon.",
+        Action::FailNode | Action::FailNodeOrEvict => "Fails the node before its cordon.",
         Action::AwaitReplacement => "Evicts it when a replacement is Ready.",
         Action::Evict => "Evicts it.",
     };
@@ -202,6 +208,20 @@ fn option_keeps_pod_on_node() {
         rule(&[empty_dir(), strict_pdb(), pinned()]),
         Rule::KeptByOption
     );
+}
+
+#[test]
+fn single_replica_with_strict_pdb_is_always_denied() {
+    assert_eq!(rule(&[strict_pdb()]), Rule::AlwaysDenied);
+    assert_eq!(rule(&[strict_pdb(), Given::NoReboot]), Rule::AlwaysDenied);
+    assert_eq!(rule(&[open_pdb(), open_pdb()]), Rule::AlwaysDenied);
+    assert_eq!(
+        rule(&[pinned(), postgres(), open_pdb(), open_pdb()]),
+        Rule::AlwaysDenied
+    );
+    for may_open in [postgres(), job(), Given::CoveredByRole] {
+        assert_eq!(rule(&[strict_pdb(), may_open]), Rule::Movable);
+    }
 }
 
 #[test]

@@ -324,7 +324,7 @@ async fn claim_first(
         record.pdbs.clone_from(plan.staying_pdbs());
         record.protected = plan.protected_workloads();
         record.evicts_pinned = plan.evicts_pinned();
-        if let Some((_, why)) = plan.permanent_blocker(context).await? {
+        if let Some((_, why)) = plan.permanent_blocker() {
             let message = format!("The drain cannot finish: {why}.");
             let failure = StepOutcome::Failed(FailureReason::DrainForbidden, message);
             return Ok(Some(failure));
