@@ -32,8 +32,8 @@ pub use image::{ImageSource, PendingLookup, ResolvedImage, digest_in};
 pub use inputs::{InputMount, InputVolume, Inputs};
 pub use status::{
     CordonOwner, NodeCounts, NodeOpStatus, NodePhase, NodeState, NodeStatus, NodeStep, NodeWarning,
-    OperationScope, Phase, PreflightBasis, RebootStatus, Recheck, Soak, Stall, Timers,
-    WorkloadPhase, WorkloadWait,
+    OperationScope, Phase, PreflightBasis, RebootStatus, Recheck, ReplacementPhase,
+    ReplacementWait, Soak, Stall, Timers, WorkloadPhase, WorkloadWait,
 };
 
 // The fields mean what they mean in the Go operator. All new fields are optional.

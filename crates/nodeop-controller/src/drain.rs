@@ -21,7 +21,7 @@ mod read;
 mod rules;
 
 pub(crate) use choose::KeptPods;
-pub(crate) use evict::Progress;
+pub(crate) use evict::Drain;
 pub(crate) use plan::{DrainPlan, plan};
 pub(crate) use read::has_unused_volumes;
 

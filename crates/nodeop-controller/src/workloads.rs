@@ -1,18 +1,33 @@
 //! Guarantee G9: what was Ready before a node's disruption has to be Ready again.
 //!
-//! The `claim` of a node stores a `record` of its workloads. The node then waits for them twice:
-//! before its command for their `replacements` on upgraded nodes, and in the `soak` after its
-//! reboot. Both waits have three stages:
+//! The `claim` of a node stores a `record` of its workloads. The node then waits for them twice.
+//! Each wait is a pure state machine, with a thin module that does its requests:
 //!
-//! 1. `read` counts the Pods of the recorded workloads into `counts`.
-//! 2. `evaluate` turns the counts into a verdict. **Start there** to learn the rules.
-//! 3. The wait acts on the verdict, and `fail_nodes` fails the nodes on which Pods do not start.
+//! | the node waits for | state machine (**start there**) | requests |
+//! | --- | --- | --- |
+//! | the replacements of its evicted Pods | `before_command` | `replacements` |
+//! | its workloads to come back and stay Ready | `after_reboot` | `soak` |
+//!
+//! A reconcile of either wait has the same four stages:
+//!
+//! 1. Load the wait's state and its `timer` from the node's entry in the status.
+//! 2. `read` the Pods of the recorded workloads into `counts`.
+//! 3. Call `Wait::next`, which returns the next state and an action.
+//! 4. Store that state, and carry out the action. `fail_nodes` fails the nodes with broken Pods.
+//!
+//! A count of all workloads lists every namespace that has one. So a wait first counts only the
+//! workload that it was waiting for, which takes two requests. If `Wait::next` then says to keep
+//! waiting, that is the result. Any other result is discarded, and all workloads are counted.
+//!
+//! An *upgraded* node has completed this operation or an earlier attempt, and has not failed since.
+//! `docs/behavior/rollouts.md` has the same rules for users.
 //!
 //! May use `observe` and what it uses.
 
+mod after_reboot;
+pub(crate) mod before_command;
 pub(crate) mod claim;
 mod counts;
-mod evaluate;
 mod fail_nodes;
 pub(crate) mod pdb_lock;
 pub(crate) mod pods;
@@ -20,5 +35,8 @@ pub(crate) mod read;
 pub(crate) mod record;
 pub(crate) mod replacements;
 pub(crate) mod soak;
+#[cfg(test)]
+mod testing;
+mod timer;
 pub(crate) mod unready;
 pub(crate) mod workload;

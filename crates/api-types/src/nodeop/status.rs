@@ -264,7 +264,11 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reboot_not_after: Option<Time>,
 
-    /// Unstable. The state of the node's workloads.
+    /// Unstable. The wait for the replacements of evicted Pods, before the command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replacements: Option<ReplacementWait>,
+
+    /// Unstable. The wait for the node's workloads, after the reboot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workloads: Option<WorkloadWait>,
 
@@ -404,15 +408,41 @@ pub struct Stall {
     pub schedulable_nodes: i64,
 }
 
+/// The wait for the replacements of the Pods that a drain has evicted.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ReplacementWait {
+    /// What is awaited.
+    pub phase: ReplacementPhase,
+    /// Time at which the drain last advanced. Not set while Pods shut down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<Time>,
+    /// The first workload whose replacement is awaited, such as Deployment shop/web.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting_for: Option<String>,
+    /// Time at which all workloads are checked again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_check_time: Option<Time>,
+}
+
+/// What a draining node awaits of its replacements, in order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ReplacementPhase {
+    /// The drain is not done. A replacement that does not start on an upgraded node may hold it up.
+    #[default]
+    Evicting,
+    /// The node is empty, and replacements have a few seconds to get a node.
+    Scheduling,
+    /// The node is empty, and the replacements on upgraded nodes have to become Ready.
+    Starting,
+}
+
 /// The wait for the workloads that the Node's annotation operator.kairos.io/workloads lists.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct WorkloadWait {
     /// What is awaited.
     pub phase: WorkloadPhase,
-    /// Time at which the drain last advanced. Not set after the reboot.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub since: Option<Time>,
     /// The first workload that is not back, such as StatefulSet shop/db.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
@@ -424,15 +454,9 @@ pub struct WorkloadWait {
     pub next_check_time: Option<Time>,
 }
 
-/// What a node awaits of its workloads, in order.
+/// What a rebooted node awaits of its workloads, in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum WorkloadPhase {
-    /// The drain is held up, perhaps by a replacement that does not start on an upgraded node.
-    Evicting,
-    /// The node is empty, and replacements have a few seconds to get a node.
-    Scheduling,
-    /// The node is empty, and the replacements on upgraded nodes have to become Ready.
-    Starting,
     /// The node has rebooted, and all its workloads have to come back.
     #[default]
     Returning,

@@ -17,8 +17,10 @@ use super::pod::{RemainingPod, describe_pods};
 use super::rules::Rule;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
+use crate::state::entry::StepOutcome;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
+use crate::workloads::before_command::DrainState;
 
 /// Maximum number of evictions of one node that are in flight.
 const EVICTIONS_IN_FLIGHT: usize = 8;
@@ -38,31 +40,22 @@ const CRITICAL_CLASSES: [&str; 2] = ["system-cluster-critical", "system-node-cri
 pub(crate) struct Drain {
     /// The Pods that the drain still waits for. The drain is done if there are none.
     pub left: Vec<RemainingPod>,
-    pub progress: Progress,
-}
-
-/// Whether a drain is making progress.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
-    /// A Pod has just been evicted, or is shutting down.
-    Advancing,
-    /// The drain waits for a replacement or an operator, as healthy drains do.
-    Waiting,
-    /// Nothing suggests that the remaining Pods will be allowed to leave.
-    Blocked,
+    pub state: DrainState,
+    /// `true` if nothing suggests that the remaining Pods will be allowed to leave. A healthy drain
+    /// also waits, for a replacement or an operator.
+    pub is_blocked: bool,
 }
 
 impl Drain {
-    /// Returns the reason and the message for the status of the node.
-    pub(crate) fn wait_reason(&self) -> (WaitReason, String) {
-        let reason = match self.progress {
-            Progress::Advancing | Progress::Waiting => WaitReason::Draining,
-            Progress::Blocked => WaitReason::DrainBlocked,
+    /// Returns the wait for the status of the node.
+    pub(crate) fn outcome(&self) -> StepOutcome {
+        let reason = if self.is_blocked {
+            WaitReason::DrainBlocked
+        } else {
+            WaitReason::Draining
         };
-        (
-            reason,
-            format!("The drain waits for {}.", describe_pods(&self.left)),
-        )
+        let message = format!("The drain waits for {}.", describe_pods(&self.left));
+        StepOutcome::Wait(reason, message)
     }
 }
 
@@ -110,16 +103,21 @@ impl DrainPlan {
         left.extend(choice.last_ready.iter().map(|(_, left)| left.clone()));
         let why = "it fits no other node, so it is evicted after the Pods that do";
         left.extend(deferred.iter().map(|(pod, _)| RemainingPod::new(pod, why)));
-        let progress = if is_advancing {
-            Progress::Advancing
-        } else if left.iter().any(|left| left.is_blocked)
-            && !self.is_about_to_advance(pass, entry).await?
-        {
-            Progress::Blocked
+        let state = if choice.ending.iter().any(|left| !left.is_blocked) {
+            DrainState::Terminating
+        } else if is_advancing {
+            DrainState::Evicted
         } else {
-            Progress::Waiting
+            DrainState::HeldUp
         };
-        Ok(Drain { left, progress })
+        let is_blocked = !is_advancing
+            && left.iter().any(|left| left.is_blocked)
+            && !self.is_about_to_advance(pass, entry).await?;
+        Ok(Drain {
+            left,
+            state,
+            is_blocked,
+        })
     }
 
     async fn evict_one(

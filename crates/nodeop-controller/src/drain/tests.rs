@@ -13,9 +13,11 @@ use super::facts::*;
 use super::losses::Loss;
 use super::pod::*;
 use super::read::*;
+use crate::state::entry::StepOutcome;
 use crate::state::observed::OwnerId;
 use crate::state::reason::WaitReason;
 use crate::testing::{as_read, at, node, parse};
+use crate::workloads::before_command::DrainState;
 use crate::workloads::workload::Workload;
 
 pub(super) fn options() -> DrainOptions {
@@ -365,12 +367,14 @@ fn blocked_pods_are_listed_first() {
     };
     let mut drain = Drain {
         left: vec![left(false, "a"), left(true, "b")],
-        progress: Progress::Blocked,
+        state: DrainState::HeldUp,
+        is_blocked: true,
     };
-    let message = "The drain waits for 2 Pods: b (why), a (why).".to_owned();
-    assert_eq!(drain.wait_reason(), (WaitReason::DrainBlocked, message));
-    drain.progress = Progress::Waiting;
-    assert_eq!(drain.wait_reason().0, WaitReason::Draining);
+    let message = "The drain waits for 2 Pods: b (why), a (why).";
+    let wait = |reason| StepOutcome::Wait(reason, message.to_owned());
+    assert_eq!(drain.outcome(), wait(WaitReason::DrainBlocked));
+    drain.is_blocked = false;
+    assert_eq!(drain.outcome(), wait(WaitReason::Draining));
 }
 
 #[test]

@@ -29,7 +29,6 @@ use crate::state::entry::{StepOutcome, is_disrupted, is_in_progress, role};
 use crate::state::observed::readiness;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::stall;
-use crate::state::timeouts::restart_workloads;
 use crate::state::unreadable::explain_unreadable;
 use crate::workloads::soak;
 
@@ -148,7 +147,6 @@ async fn run_step(
         Some(NodeStep::Verifying) => verify::verifying(pass, node, entry).await,
         Some(NodeStep::Soaking) if verify::has_expired(pass, node, entry).await? => {
             entry.soak = None;
-            restart_workloads(entry, pass.now);
             Ok(StepOutcome::Next(NodeStep::Verifying))
         }
         Some(NodeStep::Soaking) => {

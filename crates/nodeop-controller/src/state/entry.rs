@@ -138,6 +138,7 @@ pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp
             entry.step = Some(step);
             entry.phase = phase(step);
             entry.since = Some(Time(now));
+            entry.replacements = None;
             (None, activity(entry).to_owned())
         }
         StepOutcome::Completed(message) => {
@@ -190,6 +191,7 @@ fn finish(entry: &mut NodeStatus, phase: NodePhase) {
         stall: None,
         yielded_to: None,
         reboot_not_after: None,
+        replacements: None,
         workloads: None,
         soak: None,
         watchdog_seconds: None,

@@ -129,7 +129,7 @@ fn node_delay(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration
         .max(entry.claim_time.as_ref())
         .max(
             entry
-                .workloads
+                .replacements
                 .as_ref()
                 .and_then(|wait| wait.since.as_ref()),
         )
@@ -143,10 +143,11 @@ fn node_delay(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration
         (_, Some(NodeReason::DrainBlocked)) => waited.clamp(POLL, IN_PROGRESS),
         (_, Some(NodeReason::WorkloadsNotReady)) => {
             let poll = (waited / 2).clamp(SOON, IN_PROGRESS);
-            let next_check = entry
-                .workloads
-                .as_ref()
-                .and_then(|wait| until(wait.next_check_time.as_ref()?.0, now));
+            let next_check = match (&entry.replacements, &entry.workloads) {
+                (Some(wait), _) => wait.next_check_time.as_ref(),
+                (None, wait) => wait.as_ref().and_then(|wait| wait.next_check_time.as_ref()),
+            };
+            let next_check = next_check.and_then(|time| until(time.0, now));
             next_check.map_or(poll, |next_check| next_check.min(poll))
         }
         (Some(NodeStep::Draining | NodeStep::Starting | NodeStep::AwaitingReboot), None) => SOON,

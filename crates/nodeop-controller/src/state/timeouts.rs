@@ -27,7 +27,7 @@
 //! After each reconcile of a node, [`Timeouts::apply`] checks whether the deadline has passed, and
 //! [`Timeouts::record`] switches timers and updates the deadline in the entry. If a Job has to be
 //! ended or workloads have to be evaluated first, `apply` leaves the outcome unchanged, and the
-//! step itself checks [`Timeouts::remaining`].
+//! step itself checks its timer.
 //!
 //! # What must stay true
 //!
@@ -37,10 +37,11 @@
 //!   running timer is saved only once a minute, and a crash loses at most that minute.
 //! - A change of the step clears the timers only if the node leaves its group of steps, so a loop
 //!   within a group still times out; see [`first_step_of_loop`].
-//! - Otherwise, only [`restart_preflight`], [`restart_drain`], [`restart_workloads`] and
-//!   [`Timeouts::interrupt_soak`] reset single timers, and `start_over` in
-//!   `node::steps::disruption` clears all timers of a node that gives up its drain. A caller must
-//!   make sure that something else still bounds the wait.
+//! - Otherwise, only [`restart_preflight`], [`restart_drain`] and [`restart_soak`] reset single
+//!   timers, and `start_over` in `node::steps::disruption` clears all timers of a node that gives up
+//!   its drain. A caller must make sure that something else still bounds the wait.
+//! - The two waits for workloads are state machines that own their timers, and store them with
+//!   [`Timeouts::set_elapsed`]. See `workloads::timer`.
 
 use std::ops::Range;
 
@@ -74,8 +75,6 @@ const SIDECAR_SECONDS: i64 = 60;
 pub(crate) const TERMINATION_SECONDS: i64 = 600;
 /// Maximum time in which a reboot Pod may act. It covers the five minutes before a forced reset.
 const MAX_REBOOT_POD_SECONDS: i64 = 600;
-/// Up to this much of an interrupted soak always counts against the timeout for workloads.
-const SHORT_SOAK_SECONDS: i64 = 60;
 /// A running timer is saved once per period. A crash of the controller loses at most this much.
 const CHECKPOINT_SECONDS: i64 = 60;
 
@@ -116,7 +115,9 @@ pub(crate) enum Timer {
     Detach,
     /// The node is rebooting, or its Node is gone.
     Reboot,
-    /// Replacements are not Ready, or workloads are not back after the reboot.
+    /// The replacements of evicted Pods are not Ready.
+    Replacements,
+    /// Workloads are not back after the reboot.
     Workloads,
     /// The node has to stay Ready.
     Soak,
@@ -263,7 +264,12 @@ impl Timeouts<'_> {
             Reason::Draining | Reason::DrainBlocked => self.for_step(Step::Draining),
             Reason::WorkloadsNotReady => {
                 let seconds = self.spec.rollout.workload_timeout().into();
-                Timeout::Deadline(Timer::Workloads, seconds, Expiry::EvaluateWorkloads)
+                let timer = if step.has_finished_reboot() {
+                    Timer::Workloads
+                } else {
+                    Timer::Replacements
+                };
+                Timeout::Deadline(timer, seconds, Expiry::EvaluateWorkloads)
             }
             Reason::PodStarting => Timeout::Deadline(Timer::Pull, PULL_SECONDS, Expiry::EndJob),
             Reason::SidecarRunning => {
@@ -331,7 +337,7 @@ impl Timeouts<'_> {
     }
 
     /// Returns the seconds on a timer.
-    fn elapsed(&self, entry: &NodeStatus, timer: Timer, now: Timestamp) -> i64 {
+    pub(crate) fn elapsed(&self, entry: &NodeStatus, timer: Timer, now: Timestamp) -> i64 {
         let Some(timers) = &entry.timers else {
             return 0;
         };
@@ -365,26 +371,26 @@ impl Timeouts<'_> {
         Some(remaining)
     }
 
-    /// Ends a soak in which a Pod has restarted. The time spent in the soak is added to the timer
-    /// for workloads, so that a crash loop eventually times out. A long soak adds at most half of
-    /// the remaining timeout, or one minute if that is more, so that a single crash does not use it
-    /// all.
-    pub(crate) fn interrupt_soak(&self, entry: &mut NodeStatus, now: Timestamp) {
-        let Some(soak) = entry.soak.take() else {
+    /// Sets the seconds on a timer. The entry is unchanged if the timer shows them already.
+    pub(crate) fn set_elapsed(
+        &self,
+        entry: &mut NodeStatus,
+        timer: Timer,
+        seconds: i64,
+        now: Timestamp,
+    ) {
+        if seconds == self.elapsed(entry, timer, now) {
             return;
-        };
-        let timeout = i64::from(self.spec.rollout.workload_timeout());
-        let left = timeout.saturating_sub(self.elapsed(entry, Timer::Workloads, now));
-        let lost = self
-            .observed
-            .seconds(soak.since.0, now)
-            .min(SHORT_SOAK_SECONDS.max(left / 2));
-        restart(entry, Timer::Soak, now);
-        entry.timers = self.switch_timer(entry.timers.take(), Some(Timer::Workloads), now);
-        if let Some(timers) = &mut entry.timers {
-            let timer = Timer::Workloads.as_ref().to_owned();
-            let saved = timers.elapsed_seconds.entry(timer).or_default();
-            *saved = saved.saturating_add(lost);
+        }
+        restart(entry, timer, now);
+        if seconds > 0 {
+            let timers = entry.timers.get_or_insert_with(|| Timers {
+                running: None,
+                updated: Time(after(now, 0).unwrap_or(now)),
+                elapsed_seconds: [].into(),
+            });
+            let name = timer.as_ref().to_owned();
+            timers.elapsed_seconds.insert(name, seconds);
         }
     }
 
@@ -532,11 +538,10 @@ pub(crate) fn restart_drain(entry: &mut NodeStatus, now: Timestamp) {
     restart(entry, Timer::Drain, now);
 }
 
-/// Resets the timer of the wait for workloads, for example after another boot or once the workloads
-/// have settled. A node that keeps rebooting still times out, because the time of its verifications
-/// adds up.
-pub(crate) fn restart_workloads(entry: &mut NodeStatus, now: Timestamp) {
-    restart(entry, Timer::Workloads, now);
+/// Resets the timer of a soak that a Pod has interrupted. A crash loop still times out, because the
+/// wait for workloads adds the lost time to its own timer.
+pub(crate) fn restart_soak(entry: &mut NodeStatus, now: Timestamp) {
+    restart(entry, Timer::Soak, now);
 }
 
 fn restart(entry: &mut NodeStatus, timer: Timer, now: Timestamp) {
@@ -591,7 +596,7 @@ fn timed_out(timer: Timer, result: NodeReason) -> &'static str {
         (Timer::Termination, _) => "The Pod of the command did not end within",
         (Timer::Detach, _) => "Volumes were not detached within",
         (Timer::Reboot, _) => "The node was not Ready with a new boot ID within",
-        (Timer::Workloads, _) => "Workloads were not Ready within",
+        (Timer::Replacements | Timer::Workloads, _) => "Workloads were not Ready within",
         (Timer::Soak, _) => "The node was not stable and Ready within",
     }
 }

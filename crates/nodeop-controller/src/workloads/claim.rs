@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use api_types::nodeop::CordonOwner;
+use api_types::nodeop::{CordonOwner, NodeOp};
 use api_types::nodeopupgrade::upgrade_name;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use operator_runtime::api::Result;
@@ -60,10 +60,8 @@ pub(crate) async fn record(
 
 /// Returns `true` if the node waits for the addons wherever their Pods run. The first control-plane
 /// node with a new k3s or k0s rolls out a new CoreDNS, for example, usually to another node.
-pub(super) fn waits_for_addons(pass: &ReconcileContext<'_>, node: &Node) -> bool {
-    upgrade_name(pass.node_op).is_some()
-        && pass.node_op.spec.reboot_on_success
-        && is_control_plane(node)
+pub(super) fn waits_for_addons(node_op: &NodeOp, node: &Node) -> bool {
+    upgrade_name(node_op).is_some() && node_op.spec.reboot_on_success && is_control_plane(node)
 }
 
 /// Replaces the node's counts with cluster-wide counts, and adds the addons and the Pods that are
@@ -74,7 +72,7 @@ async fn count_in_cluster(
     record: &mut RecordedWorkloads,
     is_awaited: impl Fn(&Workload, &Pod) -> bool,
 ) -> Result<()> {
-    let with_addons = waits_for_addons(pass, node);
+    let with_addons = waits_for_addons(pass.node_op, node);
     let soak = min_ready(&pass.node_op.spec);
     let mut totals: ReadyCounts = record
         .without_daemon_sets()

@@ -17,6 +17,7 @@ pub(super) const MAX_FAILED_UPGRADED_NODES: usize = 3;
 /// The result of counting the Pods of a node's workloads.
 #[derive(Debug, Default)]
 pub(super) struct WorkloadCounts {
+    /// The DaemonSets come first.
     pub missing_replicas: Vec<MissingReplicas>,
     /// A workload that has fewer Pods than before, and whose owner cannot be read. Its operator may
     /// be about to create a Pod, or may have scaled down.
@@ -122,6 +123,9 @@ pub(super) struct MissingReplicas {
     pub expected: u32,
     pub pods: PodCounts,
 }
+
+/// A workload that fails a node, with an unready Pod as an example. A DaemonSet may have no Pod.
+pub(super) type Evidence<'a> = (&'a MissingReplicas, Option<&'a UnreadyPod>);
 
 impl MissingReplicas {
     pub(super) fn is_unready_on_upgraded_node(&self) -> bool {

@@ -9,8 +9,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
-use super::counts::{MAX_FAILED_UPGRADED_NODES, MissingReplicas};
-use super::evaluate::Evidence;
+use super::counts::{Evidence, MAX_FAILED_UPGRADED_NODES, MissingReplicas};
 use super::record::RecordedWorkloads;
 use crate::annotations::claims::{self, claimed_by};
 use crate::annotations::marks;

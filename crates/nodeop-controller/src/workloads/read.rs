@@ -97,13 +97,6 @@ pub(crate) async fn ready_in_cluster(
     Ok(counts)
 }
 
-/// Whether [`count_workloads`] stops at the first workload with missing replicas.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Extent {
-    First,
-    All,
-}
-
 /// Compares the Ready Pods of the workloads in `record` with the recorded counts. `runs` comes from
 /// the previous check. A workload's owner is read only if `matters` returns `true` for its missing
 /// replicas.
@@ -112,7 +105,6 @@ pub(super) async fn count_workloads(
     node: &Node,
     record: &RecordedWorkloads,
     runs: &Runs,
-    extent: Extent,
     matters: impl Fn(&MissingReplicas) -> bool,
 ) -> Result<WorkloadCounts> {
     let mut scopes: BTreeMap<Scope<'_>, BTreeMap<&Workload, MissingReplicas>> = BTreeMap::new();
@@ -145,9 +137,6 @@ pub(super) async fn count_workloads(
             if candidate.pods.ready < candidate.expected && matters(&candidate) {
                 let desired = desired(pass.context, &candidate.workload).await?;
                 add_if_still_wanted(&mut counts, candidate, &desired, node);
-            }
-            if extent == Extent::First && !counts.missing_replicas.is_empty() {
-                return Ok(counts);
             }
         }
     }

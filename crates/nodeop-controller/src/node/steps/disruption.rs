@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api_types::next_boot::{Installation, NextBoot};
-use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus, WorkloadPhase};
+use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus, ReplacementPhase};
 use api_types::nodeopupgrade::installs_image;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -16,7 +16,7 @@ use crate::annotations::claims::{
 };
 use crate::annotations::marks;
 use crate::annotations::repair::needs_repair;
-use crate::drain::{self, DrainPlan, Progress};
+use crate::drain::{self, Drain, DrainPlan};
 use crate::health::Health;
 use crate::node::control_plane;
 use crate::node::preconditions::{self, Action, Check, Unmet};
@@ -28,6 +28,7 @@ use crate::state::entry::{StepOutcome, role, set_warning};
 use crate::state::observed::{is_cordoned, is_protected, readiness};
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::{stall, timeouts};
+use crate::workloads::before_command::DrainState;
 use crate::workloads::claim::{self, Ending};
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::{pdb_lock, replacements};
@@ -51,7 +52,7 @@ pub(super) async fn draining(
     }
     entry.yielded_to = None;
     if only_awaits_replacements(pass, node, entry)
-        && let Some(message) = replacements::poll(pass, node, entry).await?
+        && let Some(message) = replacements::poll(pass, node, entry, DrainState::Done).await?
     {
         return Ok(StepOutcome::Wait(WaitReason::WorkloadsNotReady, message));
     }
@@ -59,11 +60,22 @@ pub(super) async fn draining(
     let (replacements_outcome, otherwise) =
         match satisfy_preconditions(pass, &name, entry, Action::Command).await? {
             Preparation::Done(live) => (
-                replacements::after_drain(pass, &live, entry).await?,
+                replacements::advance(pass, &live, entry, DrainState::Done).await?,
                 StepOutcome::Next(NodeStep::Starting),
             ),
-            Preparation::Pending(wait) if may_depend_on_replacements(&wait, entry) => {
-                (replacements::during_drain(pass, node, entry).await?, wait)
+            Preparation::Evicting(drain) => (
+                replacements::advance(pass, node, entry, drain.state).await?,
+                drain.outcome(),
+            ),
+            // The drain may have evicted the admission webhook that has to admit the Job's Pod.
+            Preparation::Pending(wait @ StepOutcome::Wait(WaitReason::PodRejected, _))
+                if entry.claim_time.is_some() =>
+            {
+                let held_up = DrainState::HeldUp;
+                (
+                    replacements::advance(pass, node, entry, held_up).await?,
+                    wait,
+                )
             }
             Preparation::Pending(outcome) => (replacements::Outcome::Proceed, outcome),
         };
@@ -78,9 +90,8 @@ pub(super) async fn draining(
         }
     }
 
-    if !matches!(otherwise, StepOutcome::Wait(..)) {
-        entry.workloads = None;
-    } else if let Some(first) = &pass.stalled_for
+    if matches!(otherwise, StepOutcome::Wait(..))
+        && let Some(first) = &pass.stalled_for
         && *first != name
         && stall::is_stalled(entry, pass.now)
     {
@@ -107,25 +118,13 @@ fn is_held_back(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
 fn only_awaits_replacements(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> bool {
     entry.reason == Some(NodeReason::WorkloadsNotReady)
         && entry
-            .workloads
+            .replacements
             .as_ref()
-            .is_some_and(|wait| wait.phase != WorkloadPhase::Evicting)
+            .is_some_and(|wait| wait.phase != ReplacementPhase::Evicting)
         && pass.earlier_node.is_none()
         && is_cordoned(node)
         && !is_protected(node)
         && readiness(node).is_ok()
-}
-
-/// Returns `true` if the wait may be caused by a replacement Pod that does not start. A drain whose
-/// Pods are still shutting down is advancing, and has no `stall`.
-fn may_depend_on_replacements(outcome: &StepOutcome, entry: &NodeStatus) -> bool {
-    match outcome {
-        StepOutcome::Wait(WaitReason::Draining | WaitReason::DrainBlocked, _) => {
-            entry.stall.is_some()
-        }
-        StepOutcome::Wait(WaitReason::PodRejected, _) => entry.claim_time.is_some(),
-        _ => false,
-    }
 }
 
 /// Releases the node and resets its timers, so that its next drain has the full timeouts. `first`
@@ -146,7 +145,9 @@ async fn start_over(
 pub(super) enum Preparation {
     /// The preconditions hold. Contains the Node as it was just read.
     Done(Box<Node>),
-    /// A precondition does not hold. Contains the outcome of the step.
+    /// Pods still have to leave the node.
+    Evicting(Drain),
+    /// Another precondition does not hold. Contains the outcome of the step.
     Pending(StepOutcome),
 }
 
@@ -181,7 +182,11 @@ pub(super) async fn satisfy_preconditions(
         }
         let outcome = match unmet {
             Unmet::NotClaimed(node) => claim(pass, &node, entry, action).await?,
-            Unmet::NotDrained(plan) => Some(evict(pass, name, entry, *plan).await?),
+            Unmet::NotDrained(plan) => {
+                return evict(pass, name, entry, *plan)
+                    .await
+                    .map(Preparation::Evicting);
+            }
             Unmet::NodeGone => Some(StepOutcome::InProgress),
             Unmet::AlreadyRebooted => Some(rebooted(entry)),
             Unmet::PreflightExpired => {
@@ -359,7 +364,7 @@ async fn evict(
     name: &str,
     entry: &mut NodeStatus,
     plan: DrainPlan,
-) -> Result<StepOutcome> {
+) -> Result<Drain> {
     entry.claim_time.get_or_insert(Time(pass.now));
     match plan.waiting_pods() {
         Some(pods) => stall::observe(entry, pods, &pass.nodes, pass.now),
@@ -375,12 +380,7 @@ async fn evict(
     if !is_draining && let Some(node) = pass.nodes.get(name) {
         claims::announce(pass.context, node, &pass.owner, claims::NodeEvent::Draining).await;
     }
-    let drain = evicted?;
-    if drain.progress == Progress::Advancing {
-        replacements::restart(entry, pass.now);
-    }
-    let (reason, message) = drain.wait_reason();
-    Ok(StepOutcome::Wait(reason, message))
+    evicted
 }
 
 /// Returns the outcome for a node that is in a new boot although it has no reboot Pod. It needs no
@@ -406,7 +406,6 @@ pub(super) async fn give_up_slot(
         claim::release(pass.context, name, &pass.owner, cordon, Ending::Interrupted).await?;
     }
     entry.claim_time = None;
-    entry.workloads = None;
     set_warning(entry, NodeReason::PodsKept, None);
     set_warning(entry, NodeReason::OtherNodesNotReady, None);
     Ok(StepOutcome::Next(step))

@@ -29,10 +29,10 @@ pub(super) async fn awaiting_reboot(
     if pass.is_replaced {
         return Ok(replaced("after its command, so the node was not rebooted"));
     }
-    if let Preparation::Pending(outcome) =
-        satisfy_preconditions(pass, &name, entry, Action::Reboot).await?
-    {
-        return Ok(outcome);
+    match satisfy_preconditions(pass, &name, entry, Action::Reboot).await? {
+        Preparation::Done(_) => {}
+        Preparation::Evicting(drain) => return Ok(drain.outcome()),
+        Preparation::Pending(outcome) => return Ok(outcome),
     }
     if entry.boot_id.is_none() {
         entry.boot_id = claims::read_boot_id(pass.context, &name).await?;

@@ -1,7 +1,7 @@
 //! The step Verifying, which proves that a new Pod works on the node.
 
 use api_types::agent::UpgradeCode;
-use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep, WorkloadWait};
+use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -24,6 +24,7 @@ use crate::state::placement::has_substitute;
 use crate::state::reason::FailureReason;
 use crate::state::stall::is_stalled;
 use crate::workloads::record::RecordedWorkloads;
+use crate::workloads::soak;
 
 /// Annotation on the verify Pod of a node that has rebooted: the ID of the boot that it verifies.
 const ANNOTATION_BOOT_ID: &str = "operator.kairos.io/boot-id";
@@ -81,7 +82,7 @@ pub(super) async fn verifying(
     warn_of_other_kubelet(node, entry);
     Ok(match progress(&pod) {
         Progress::Succeeded(_) if has_workloads(spec, node) => {
-            entry.workloads = Some(WorkloadWait::default());
+            soak::await_workloads(pass, node, entry);
             StepOutcome::Next(NodeStep::Soaking)
         }
         Progress::Succeeded(output) => after_verification(spec, output),
