@@ -27,7 +27,7 @@
 mod after_reboot;
 pub(crate) mod before_command;
 pub(crate) mod claim;
-mod counts;
+pub(crate) mod counts;
 mod fail_nodes;
 pub(crate) mod pdb_lock;
 pub(crate) mod pods;
@@ -38,5 +38,5 @@ pub(crate) mod soak;
 #[cfg(test)]
 mod testing;
 mod timer;
-pub(crate) mod unready;
+mod unready;
 pub(crate) mod workload;

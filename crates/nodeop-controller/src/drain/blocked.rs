@@ -11,13 +11,12 @@ use operator_runtime::api::Result;
 
 use super::pdb;
 use super::plan::DrainPlan;
-use super::pod::{is_late, pvc_names};
+use super::pod::pvc_names;
 use super::rules::Rule;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::stall::{self, STALL_THRESHOLD};
-use crate::workloads::pods::{is_available, readiness_changed_at};
-use crate::workloads::read::{Scope, visit_pods};
-use crate::workloads::unready::Cause;
+use crate::workloads::counts::PodCounts;
+use crate::workloads::read::count_matching;
 use crate::workloads::workload::Workload;
 
 /// Time in which Kubernetes replaces a Pod that is gone, or updates the status of a PDB.
@@ -30,6 +29,7 @@ impl DrainPlan {
     pub(super) async fn is_about_to_advance(
         &self,
         pass: &ReconcileContext<'_>,
+        node: &str,
         entry: &NodeStatus,
     ) -> Result<bool> {
         let denied = || self.choice.evict.iter().map(|(pod, _)| pod);
@@ -58,19 +58,16 @@ impl DrainPlan {
             .iter()
             .filter_map(ResourceExt::namespace)
             .collect();
-        let mut is_any_coming = false;
+        let is_awaited = |workload: &Workload, pod: &Pod| {
+            workloads.contains(workload) || self.pdbs.iter().any(|pdb| pdb::selects(pdb, pod))
+        };
         for namespace in &namespaces {
-            let examine = |workload: Workload, pod: &Pod| {
-                let is_awaited = workloads.contains(&workload)
-                    || self.pdbs.iter().any(|pdb| pdb::selects(pdb, pod));
-                is_any_coming |= is_awaited && may_become_ready_soon(pass, entry, pod);
-            };
-            visit_pods(pass.context, Scope::Namespace(namespace), examine).await?;
-            if is_any_coming {
-                break;
+            let pods = count_matching(pass, node, namespace, is_awaited).await?;
+            if may_become_ready_soon(pass, entry, &pods) {
+                return Ok(true);
             }
         }
-        Ok(is_any_coming)
+        Ok(false)
     }
 
     /// Returns `true` if the eviction of a Pod with a PVC has to wait until a replacement is Ready.
@@ -83,30 +80,25 @@ impl DrainPlan {
     }
 }
 
-/// Returns `true` if the Pod or its replacement is likely to count as healthy for its PDB soon.
-fn may_become_ready_soon(pass: &ReconcileContext<'_>, entry: &NodeStatus, pod: &Pod) -> bool {
-    if pod.metadata.deletion_timestamp.is_some() {
-        return !is_late(pod, pass.now);
-    }
-    let changed = readiness_changed_at(pod).or(pod.creation_timestamp().map(|time| time.0));
-    let has_changed_within =
-        |time| changed.is_some_and(|changed| pass.now.duration_since(changed).abs() < time);
-    if is_available(pod) {
-        // The Pod that the drain was waiting for may have become Ready since the eviction.
-        return entry.reason.is_some() && has_changed_within(REACTION_TIME);
-    }
+/// Returns `true` if one of the Pods, or its replacement, is likely to count as healthy for its PDB
+/// soon.
+fn may_become_ready_soon(
+    pass: &ReconcileContext<'_>,
+    entry: &NodeStatus,
+    pods: &PodCounts,
+) -> bool {
     let timeout = SignedDuration::from_secs(pass.node_op.spec.rollout.workload_timeout().into());
-    match Cause::from_pod(pod) {
-        Cause::Preparing(_) | Cause::Running | Cause::JustStarted => {
-            has_changed_within(timeout.max(MIN_START_TIME))
-        }
-        // The Pod may be scheduled once a node that was cordoned earlier is back.
-        Cause::Unscheduled(_) => {
-            entry.step == Some(NodeStep::Draining)
-                && pass
-                    .recorded_entries()
-                    .any(|other| other.step.is_some_and(NodeStep::is_out_of_service))
-        }
-        Cause::Crashes(_) | Cause::NoImage(_) | Cause::NotCreated(_) => false,
-    }
+    let is_starting = pods
+        .newest_starting
+        .is_some_and(|age| age < timeout.max(MIN_START_TIME));
+    // The Pod that the drain was waiting for may have become Ready since the eviction.
+    let is_just_ready =
+        entry.reason.is_some() && pods.newest_ready.is_some_and(|age| age < REACTION_TIME);
+    // A Pod may be scheduled once a node that was cordoned earlier is back.
+    let may_get_node = pods.unscheduled > 0
+        && entry.step == Some(NodeStep::Draining)
+        && pass
+            .recorded_entries()
+            .any(|other| other.step.is_some_and(NodeStep::is_out_of_service));
+    pods.terminating > 0 || is_starting || is_just_ready || may_get_node
 }

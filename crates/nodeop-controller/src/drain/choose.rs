@@ -7,9 +7,9 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::facts::Facts;
 use super::pdb;
-use super::pod::{RemainingPod, describe_pods, is_late, pvc_names};
+use super::pod::{RemainingPod, describe_pods, pvc_names};
 use super::rules::{Action, Rule};
-use crate::workloads::pods::is_available;
+use crate::workloads::pods::{is_available, is_late};
 use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of Pods that the warning about a restart in place names.

@@ -112,7 +112,7 @@ impl DrainPlan {
         };
         let is_blocked = !is_advancing
             && left.iter().any(|left| left.is_blocked)
-            && !self.is_about_to_advance(pass, entry).await?;
+            && !self.is_about_to_advance(pass, node, entry).await?;
         Ok(Drain {
             left,
             state,

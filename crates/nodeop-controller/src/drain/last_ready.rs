@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::nodeop::{DrainOptions, NodeOpSpec, NodeStatus};
 use k8s_openapi::api::core::v1::{Node, Pod};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
-use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
 use super::facts::{Constraints, Mobility, Target};
@@ -16,10 +14,10 @@ use super::rules::Group;
 use super::{pdb, read};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::observed::{is_schedulable, name};
+use crate::state::observed::is_schedulable;
 use crate::state::stall;
-use crate::workloads::pods::{is_available, is_steady, node_of};
-use crate::workloads::read::{Scope, desired, visit_pods};
+use crate::workloads::pods::is_available;
+use crate::workloads::read::{count_pods, desired};
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::replacements;
 use crate::workloads::workload::Workload;
@@ -85,28 +83,31 @@ pub(super) async fn find(
         .since
         .is_some_and(|since| pass.now.duration_since(since) >= timeout);
 
+    let record = RecordedWorkloads::from_node(node).only(&candidates);
     let mut last = BTreeMap::new();
-    for (workload, replicas) in read_replicas(pass, node, &candidates).await? {
-        let Some(survivor) = replicas.survivor.filter(|survivor| survivor.is_here) else {
+    for (workload, pods) in count_pods(pass, target.node, &record).await? {
+        let Some(survivor) = pods.survivor.as_ref().filter(|survivor| survivor.is_here) else {
             continue;
         };
-        let is_worth_waiting = match replicas.replacement {
-            // The image may be bad, and this Pod the only one that still works. At the timeout,
-            // `replacements` fails the upgraded node and ends this drain.
-            Replacement::OnUpgradedNode => true,
-            // No other node has room, and none is coming back. Only this node's uncordon helps.
-            Replacement::Unscheduled if is_stalled && !is_node_expected => false,
-            Replacement::Absent | Replacement::Unscheduled | Replacement::Starting => {
+        let is_only_unscheduled = pods.unscheduled > 0 && pods.starting + pods.already_unready == 0;
+        let is_worth_waiting =
+            if pods.is_unready_on_upgraded_node() && replacements::are_awaited(pass, node) {
+                // The image may be bad, and this Pod the only one that still works. At its timeout,
+                // the wait for replacements fails the upgraded node and ends this drain.
+                true
+            } else if is_only_unscheduled && is_stalled && !is_node_expected {
+                // No other node has room, and none is coming back. Only this node's uncordon helps.
+                false
+            } else {
                 !has_timed_out
-            }
-        };
+            };
         // A workload that was scaled down to one replica starts no replacement.
         if is_worth_waiting
             && desired(pass.context, &workload)
                 .await?
                 .may_have_several_replicas()
         {
-            last.insert(workload, survivor.name);
+            last.insert(workload, survivor.name.clone());
         }
     }
     Ok(last)
@@ -133,75 +134,4 @@ fn unprotected(pods: &[Pod], constraints: &Constraints, target: &Target<'_>) -> 
             && pdb::is_protected(&constraints.pdbs, pod)
     });
     &movable - &protected
-}
-
-/// The Pods of one workload in the whole cluster.
-#[derive(Default)]
-struct Replicas {
-    /// The Ready Pod on which the workload relies during drains.
-    survivor: Option<ReadyPod>,
-    /// The highest-ranking state among the workload's unready Pods.
-    replacement: Replacement,
-}
-
-/// Ranks the Ready Pods of a workload, and the highest one stays: a Pod whose node is not being
-/// drained, and otherwise the newest. All drains choose the same Pod, so two concurrent drains
-/// never rely on each other's Pod.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct ReadyPod {
-    is_safe_from_drains: bool,
-    created: Option<Time>,
-    name: String,
-    is_here: bool,
-}
-
-/// The state of an unready Pod. A later variant is a better reason to wait.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Replacement {
-    #[default]
-    Absent,
-    Unscheduled,
-    Starting,
-    OnUpgradedNode,
-}
-
-async fn read_replicas(
-    pass: &ReconcileContext<'_>,
-    node: &Node,
-    candidates: &BTreeSet<Workload>,
-) -> Result<BTreeMap<Workload, Replicas>> {
-    let namespaces: BTreeSet<&String> = candidates.iter().map(|one| &one.namespace).collect();
-    let record = RecordedWorkloads::from_node(node);
-    let are_awaited = !candidates.is_empty() && replacements::are_awaited(pass, node);
-    let tests_image =
-        |host: &str, pod: &Pod| are_awaited && pass.is_upgraded(host) && !record.was_unready(pod);
-    let mut all: BTreeMap<Workload, Replicas> = BTreeMap::new();
-    for namespace in namespaces {
-        let count = |workload: Workload, pod: &Pod| {
-            if !candidates.contains(&workload) || pod.metadata.deletion_timestamp.is_some() {
-                return;
-            }
-            let replicas = all.entry(workload).or_default();
-            let replacement = match node_of(pod) {
-                Some(host) if !is_steady(pod, pass.now) && tests_image(host, pod) => {
-                    Replacement::OnUpgradedNode
-                }
-                Some(host) if is_available(pod) => {
-                    let ready = ReadyPod {
-                        is_safe_from_drains: host != name(node) && !pass.is_losing_pods(host),
-                        created: pod.creation_timestamp(),
-                        name: pod.name_any(),
-                        is_here: host == name(node),
-                    };
-                    replicas.survivor = replicas.survivor.take().max(Some(ready));
-                    return;
-                }
-                Some(_) => Replacement::Starting,
-                None => Replacement::Unscheduled,
-            };
-            replicas.replacement = replicas.replacement.max(replacement);
-        };
-        visit_pods(pass.context, Scope::Namespace(namespace), count).await?;
-    }
-    Ok(all)
 }

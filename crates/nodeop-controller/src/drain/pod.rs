@@ -7,9 +7,8 @@ use kube::ResourceExt as _;
 
 use crate::state::observed::{controller, name, phase};
 use crate::state::text::first_few;
+use crate::workloads::pods::{is_late, overdue};
 
-/// Time from the end of a Pod's grace period after which it should be gone.
-const MAX_TERMINATION_DELAY: SignedDuration = SignedDuration::from_secs(60);
 /// Maximum time after its eviction for which a Pod whose containers have exited delays a reboot.
 /// The Pod may be stuck on a volume that cannot be unmounted, which only the reboot frees.
 const MAX_AFTER_END: SignedDuration = SignedDuration::from_mins(3);
@@ -88,16 +87,6 @@ pub(super) fn is_stuck_terminating(pod: &Pod, now: Timestamp) -> bool {
     let grace = SignedDuration::from_secs(grace_seconds(pod));
     all_containers_exited(pod)
         && overdue(pod, now).is_some_and(|overdue| overdue.saturating_add(grace) >= MAX_AFTER_END)
-}
-
-/// Returns `true` if a terminating Pod should be gone by now.
-pub(super) fn is_late(pod: &Pod, now: Timestamp) -> bool {
-    overdue(pod, now).is_some_and(|overdue| overdue > MAX_TERMINATION_DELAY)
-}
-
-/// Returns the time since the end of a terminating Pod's grace period.
-fn overdue(pod: &Pod, now: Timestamp) -> Option<SignedDuration> {
-    Some(now.duration_since(pod.metadata.deletion_timestamp.as_ref()?.0))
 }
 
 fn grace_seconds(pod: &Pod) -> i64 {

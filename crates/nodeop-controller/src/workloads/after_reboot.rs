@@ -256,7 +256,7 @@ fn against_this_node<'a>(
                 situation.has_addons && missing.workload.is_addon()
             }
             Location::NoNode => situation.capacity == Capacity::Complete,
-            Location::UnavailableNode => false,
+            Location::DisruptedNode | Location::UnavailableNode => false,
         })
         .map(|(_, pod)| pod);
     (pod.is_some() || missing.workload.is_daemon_set()).then_some((missing, pod))

@@ -1,13 +1,18 @@
-//! Counts the Pods of the workloads in a node's record. Pure.
+//! Counts the Pods of workloads by their state. Pure.
+//!
+//! Both waits and the drain ask whether a replacement is coming, and all take the answer from
+//! [`PodCounts`].
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
 
-use super::pods::{Runs, is_available, is_steady, restarts};
+use super::pods::{Runs, is_available, is_late, is_steady, readiness_age, restarts};
 use super::record::RecordedWorkloads;
-use super::unready::UnreadyPod;
+use super::unready::{Cause, UnreadyPod};
 use super::workload::Workload;
 
 /// Maximum number of upgraded nodes that fail at once because of another node's workloads. Without
@@ -39,37 +44,66 @@ pub(super) enum Location {
     /// Another node that works, as far as the operator knows.
     OtherNode,
     NoNode,
-    /// A node that is down, is being rebooted or needs repair, which explains an unready Pod.
+    /// A node that an operation is draining or rebooting, which explains an unready Pod.
+    DisruptedNode,
+    /// A node that is down or needs repair, which explains an unready Pod too.
     UnavailableNode,
 }
 
-/// The Pods of one workload, counted by state.
+/// What the state of a Pod is compared with.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Baseline<'a> {
+    /// The workloads before the drain.
+    pub record: &'a RecordedWorkloads,
+    /// The runs at the previous count.
+    pub runs: &'a Runs,
+    pub now: Timestamp,
+}
+
+/// Some Pods, usually those of one workload, counted by state.
 #[derive(Debug, Default)]
-pub(super) struct PodCounts {
+pub(crate) struct PodCounts {
+    /// The Ready Pods. On an upgraded node, they also have to be steady.
     pub ready: u32,
     /// How many of the Ready Pods are on this node.
     pub ready_here: u32,
     /// The unready Pods that have a node, excluding the Pods that were unready before the drain.
     pub starting: u32,
+    /// The Pods that were unready before the drain, and still are.
+    pub already_unready: u32,
     /// The Pods without a node.
     pub unscheduled: u32,
-    /// `true` if a Pod on this node has restarted or stopped being Ready since the previous check.
+    /// The Pods that are shutting down, and are not late.
+    pub terminating: u32,
+    /// The time since a Pod has last become Ready.
+    pub newest_ready: Option<SignedDuration>,
+    /// The shortest time for which a Pod has been starting without an error.
+    pub newest_starting: Option<SignedDuration>,
+    /// The Ready Pod on which the workload relies during drains.
+    pub survivor: Option<ReadyPod>,
+    /// `true` if a Pod on this node has restarted or stopped being Ready since the previous count.
     pub has_restarted: bool,
     /// One unready Pod for each location that has any.
-    pub unready: BTreeMap<Location, UnreadyPod>,
+    pub(super) unready: BTreeMap<Location, UnreadyPod>,
+}
+
+/// Ranks the Ready Pods of a workload, and the highest one is its survivor: a Pod whose node is not
+/// being drained, and otherwise the newest. All drains choose the same Pod, so two concurrent drains
+/// never rely on each other's Pod.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ReadyPod {
+    is_safe_from_drains: bool,
+    created: Option<Time>,
+    pub name: String,
+    pub is_here: bool,
 }
 
 impl PodCounts {
-    /// Counts a Pod. `runs` comes from the previous check.
-    pub(super) fn add(
-        &mut self,
-        pod: &Pod,
-        location: Location,
-        record: &RecordedWorkloads,
-        runs: &Runs,
-        now: Timestamp,
-    ) {
+    /// Counts a Pod.
+    pub(super) fn add(&mut self, pod: &Pod, location: Location, baseline: Baseline<'_>) {
+        let Baseline { record, runs, now } = baseline;
         if pod.metadata.deletion_timestamp.is_some() {
+            self.terminating += u32::from(!is_late(pod, now));
             return;
         }
         let has_restarted = location == Location::ThisNode && runs.is_interrupted(pod);
@@ -79,11 +113,14 @@ impl PodCounts {
             _ => is_available(pod) && !has_restarted,
         };
         if is_ready {
-            self.ready += 1;
-            self.ready_here += u32::from(location == Location::ThisNode);
+            self.add_ready(pod, &location, now);
             return;
         }
+        if Cause::from_pod(pod).is_normal_start() {
+            self.newest_starting = shortest(self.newest_starting, readiness_age(pod, now));
+        }
         if record.was_unready(pod) && !has_restarted {
+            self.already_unready += 1;
             return;
         }
         if location == Location::NoNode {
@@ -104,6 +141,24 @@ impl PodCounts {
         }
     }
 
+    fn add_ready(&mut self, pod: &Pod, location: &Location, now: Timestamp) {
+        let is_here = *location == Location::ThisNode;
+        self.ready += 1;
+        self.ready_here += u32::from(is_here);
+        self.newest_ready = shortest(self.newest_ready, readiness_age(pod, now));
+        let ready = ReadyPod {
+            is_safe_from_drains: !is_here && *location != Location::DisruptedNode,
+            created: pod.creation_timestamp(),
+            name: pod.name_any(),
+            is_here,
+        };
+        self.survivor = self.survivor.take().max(Some(ready));
+    }
+
+    pub(crate) fn is_unready_on_upgraded_node(&self) -> bool {
+        self.on_upgraded_nodes().next().is_some()
+    }
+
     /// Returns the upgraded nodes that have an unready Pod, each with such a Pod.
     pub(super) fn on_upgraded_nodes(&self) -> impl Iterator<Item = (&String, &UnreadyPod)> {
         self.unready
@@ -113,6 +168,10 @@ impl PodCounts {
                 _ => None,
             })
     }
+}
+
+fn shortest(one: Option<SignedDuration>, other: Option<SignedDuration>) -> Option<SignedDuration> {
+    one.into_iter().chain(other).min()
 }
 
 /// A workload that has fewer Ready Pods than before the disruption, and fewer than its owner wants
@@ -129,7 +188,7 @@ pub(super) type Evidence<'a> = (&'a MissingReplicas, Option<&'a UnreadyPod>);
 
 impl MissingReplicas {
     pub(super) fn is_unready_on_upgraded_node(&self) -> bool {
-        self.pods.on_upgraded_nodes().next().is_some()
+        self.pods.is_unready_on_upgraded_node()
     }
 
     /// Returns `true` if a replacement does not exist yet, or has no node.

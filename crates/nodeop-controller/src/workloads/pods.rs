@@ -13,6 +13,8 @@ use crate::state::timeouts::SETTLE_TIME;
 /// A container that has run for this long is not in a crash loop. The kubelet resets its back-off
 /// after the same time.
 const STABLE_RUN: SignedDuration = SignedDuration::from_mins(10);
+/// Time from the end of a Pod's grace period after which it should be gone.
+const MAX_TERMINATION_DELAY: SignedDuration = SignedDuration::from_secs(60);
 /// Maximum number of Pods whose restarts are noticed, which is the default limit of a node.
 const MAX_RUNS: usize = 110;
 
@@ -22,8 +24,25 @@ fn ready_condition(pod: &Pod) -> Option<&PodCondition> {
 }
 
 /// Returns when the Pod last became Ready or unready, by the clock of its node.
-pub(crate) fn readiness_changed_at(pod: &Pod) -> Option<Timestamp> {
+fn readiness_changed_at(pod: &Pod) -> Option<Timestamp> {
     Some(ready_condition(pod)?.last_transition_time.as_ref()?.0)
+}
+
+/// Returns for how long the Pod has been Ready or unready. A node whose clock is far ahead gives a
+/// long time, as does one whose clock is far behind.
+pub(super) fn readiness_age(pod: &Pod, now: Timestamp) -> Option<SignedDuration> {
+    let changed = readiness_changed_at(pod).or(pod.creation_timestamp().map(|time| time.0))?;
+    Some(now.duration_since(changed).abs())
+}
+
+/// Returns `true` if a terminating Pod should be gone by now.
+pub(crate) fn is_late(pod: &Pod, now: Timestamp) -> bool {
+    overdue(pod, now).is_some_and(|overdue| overdue > MAX_TERMINATION_DELAY)
+}
+
+/// Returns the time since the end of a terminating Pod's grace period.
+pub(crate) fn overdue(pod: &Pod, now: Timestamp) -> Option<SignedDuration> {
+    Some(now.duration_since(pod.metadata.deletion_timestamp.as_ref()?.0))
 }
 
 /// Returns `true` if the Pod is Ready and is not being deleted.
@@ -120,7 +139,7 @@ pub(super) fn is_crash_looping(pod: &Pod, now: Timestamp) -> bool {
 
 /// Returns `true` if the Pod is Ready, and not just for the moment before a crash. A container
 /// without a readiness probe is Ready as soon as it starts, so it has to run for a while.
-pub(crate) fn is_steady(pod: &Pod, now: Timestamp) -> bool {
+pub(super) fn is_steady(pod: &Pod, now: Timestamp) -> bool {
     let lacks_probe = pod
         .spec
         .iter()

@@ -11,7 +11,7 @@ use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
-use super::counts::{Location, MissingReplicas, PodCounts, WorkloadCounts};
+use super::counts::{Baseline, Location, MissingReplicas, PodCounts, WorkloadCounts};
 use super::pods::{Runs, is_available, is_finishing, may_be_between_crashes, node_of};
 use super::record::RecordedWorkloads;
 use super::workload::{ReadyCounts, Workload};
@@ -98,7 +98,7 @@ pub(crate) async fn ready_in_cluster(
 }
 
 /// Compares the Ready Pods of the workloads in `record` with the recorded counts. `runs` comes from
-/// the previous check. A workload's owner is read only if `matters` returns `true` for its missing
+/// the previous count. A workload's owner is read only if `matters` returns `true` for its missing
 /// replicas.
 pub(super) async fn count_workloads(
     pass: &ReconcileContext<'_>,
@@ -107,10 +107,67 @@ pub(super) async fn count_workloads(
     runs: &Runs,
     matters: impl Fn(&MissingReplicas) -> bool,
 ) -> Result<WorkloadCounts> {
+    let (workloads, runs) = count_each(pass, name(node), record, runs).await?;
+    let mut counts = WorkloadCounts {
+        runs,
+        ..WorkloadCounts::default()
+    };
+    for candidate in workloads {
+        if candidate.pods.ready < candidate.expected && matters(&candidate) {
+            let desired = desired(pass.context, &candidate.workload).await?;
+            add_if_still_wanted(&mut counts, candidate, &desired, node);
+        }
+    }
+    Ok(counts)
+}
+
+/// Counts the Pods of each workload in `record`, without reading any owner.
+pub(crate) async fn count_pods(
+    pass: &ReconcileContext<'_>,
+    node: &str,
+    record: &RecordedWorkloads,
+) -> Result<BTreeMap<Workload, PodCounts>> {
+    let (workloads, _) = count_each(pass, node, record, &Runs::default()).await?;
+    Ok(workloads
+        .into_iter()
+        .map(|counted| (counted.workload, counted.pods))
+        .collect())
+}
+
+/// Counts the matching Pods of a namespace together, whatever their workloads.
+pub(crate) async fn count_matching(
+    pass: &ReconcileContext<'_>,
+    node: &str,
+    namespace: &str,
+    matches: impl Fn(&Workload, &Pod) -> bool,
+) -> Result<PodCounts> {
+    let baseline = Baseline {
+        record: &RecordedWorkloads::default(),
+        runs: &Runs::default(),
+        now: pass.now,
+    };
+    let mut pods = PodCounts::default();
+    let count = |workload: Workload, pod: &Pod| {
+        if matches(&workload, pod) {
+            pods.add(pod, locate(pass, node, pod), baseline);
+        }
+    };
+    visit_pods(pass.context, Scope::Namespace(namespace), count).await?;
+    Ok(pods)
+}
+
+/// Returns all workloads of `record`, DaemonSets first, and the runs of their Ready Pods on the
+/// node. Sends one list request for the DaemonSets, and one for each namespace of the others.
+async fn count_each(
+    pass: &ReconcileContext<'_>,
+    node: &str,
+    record: &RecordedWorkloads,
+    runs: &Runs,
+) -> Result<(Vec<MissingReplicas>, Runs)> {
     let mut scopes: BTreeMap<Scope<'_>, BTreeMap<&Workload, MissingReplicas>> = BTreeMap::new();
     for (workload, &expected) in &record.ready {
         let scope = if workload.is_daemon_set() {
-            Scope::Node(name(node))
+            Scope::Node(node)
         } else {
             Scope::Namespace(&workload.namespace)
         };
@@ -121,39 +178,40 @@ pub(super) async fn count_workloads(
         };
         scopes.entry(scope).or_default().insert(workload, uncounted);
     }
-    let mut counts = WorkloadCounts::default();
-    for (scope, mut candidates) in scopes {
+    let baseline = Baseline {
+        record,
+        runs,
+        now: pass.now,
+    };
+    let mut counted = Vec::new();
+    let mut current_runs = Runs::default();
+    for (scope, mut workloads) in scopes {
         let count = |workload: Workload, pod: &Pod| {
-            if let Some(candidate) = candidates.get_mut(&workload) {
+            if let Some(workload) = workloads.get_mut(&workload) {
                 let location = locate(pass, node, pod);
                 if location == Location::ThisNode && is_available(pod) {
-                    counts.runs.add(pod);
+                    current_runs.add(pod);
                 }
-                candidate.pods.add(pod, location, record, runs, pass.now);
+                workload.pods.add(pod, location, baseline);
             }
         };
         visit_pods(pass.context, scope, count).await?;
-        for candidate in candidates.into_values() {
-            if candidate.pods.ready < candidate.expected && matters(&candidate) {
-                let desired = desired(pass.context, &candidate.workload).await?;
-                add_if_still_wanted(&mut counts, candidate, &desired, node);
-            }
-        }
+        counted.extend(workloads.into_values());
     }
-    Ok(counts)
+    Ok((counted, current_runs))
 }
 
-fn locate(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Location {
+fn locate(pass: &ReconcileContext<'_>, node: &str, pod: &Pod) -> Location {
     let works = |host: &str| {
-        !pass.is_losing_pods(host)
-            && pass.nodes.get(host).is_some_and(|host| {
-                readiness(host).is_ok() && !needs_repair(&pass.node_op.spec, host)
-            })
+        pass.nodes
+            .get(host)
+            .is_some_and(|host| readiness(host).is_ok() && !needs_repair(&pass.node_op.spec, host))
     };
     match node_of(pod) {
         None => Location::NoNode,
-        Some(host) if host == name(node) => Location::ThisNode,
+        Some(host) if host == node => Location::ThisNode,
         Some(host) if pass.is_upgraded(host) => Location::UpgradedNode(host.to_owned()),
+        Some(host) if pass.is_losing_pods(host) => Location::DisruptedNode,
         Some(host) if works(host) => Location::OtherNode,
         Some(_) => Location::UnavailableNode,
     }

@@ -77,7 +77,7 @@ impl RecordedWorkloads {
     }
 
     /// Returns the part of the record that is about these workloads.
-    pub(super) fn only<'a>(&self, workloads: impl IntoIterator<Item = &'a Workload>) -> Self {
+    pub(crate) fn only<'a>(&self, workloads: impl IntoIterator<Item = &'a Workload>) -> Self {
         let ready: ReadyCounts = workloads
             .into_iter()
             .filter_map(|workload| Some((workload.clone(), *self.ready.get(workload)?)))

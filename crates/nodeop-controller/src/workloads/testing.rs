@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::counts::{Location, MissingReplicas, PodCounts, WorkloadCounts};
+use super::counts::{Baseline, Location, MissingReplicas, PodCounts, WorkloadCounts};
 use super::pods::Runs;
 use super::record::RecordedWorkloads;
 use super::timer::WaitTimer;
@@ -41,10 +41,12 @@ pub(super) fn absent(name: &str) -> MissingReplicas {
 pub(super) fn unready(name: &str, location: Location) -> MissingReplicas {
     let mut missing = absent(name);
     let pod = as_read(&json!({"metadata": {"name": "pod"}}));
-    let record = RecordedWorkloads::default();
-    missing
-        .pods
-        .add(&pod, location, &record, &Runs::default(), at(0));
+    let baseline = Baseline {
+        record: &RecordedWorkloads::default(),
+        runs: &Runs::default(),
+        now: at(0),
+    };
+    missing.pods.add(&pod, location, baseline);
     missing
 }
 

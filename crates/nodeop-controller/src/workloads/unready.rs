@@ -18,7 +18,7 @@ const MAX_NAME_BYTES: usize = 63;
 /// Why a Pod is not Ready. Only a container's reason is quoted, because its message may contain a
 /// tenant's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(super) enum Cause {
     /// The Pod has no node. Contains the scheduler's message.
     Unscheduled(String),
     /// A container has exited, with this reason.
@@ -36,7 +36,7 @@ pub(crate) enum Cause {
 }
 
 impl Cause {
-    pub(crate) fn from_pod(pod: &Pod) -> Self {
+    pub(super) fn from_pod(pod: &Pod) -> Self {
         let status = pod.status.as_ref();
         if node_of(pod).is_none() {
             let said = status
@@ -54,6 +54,16 @@ impl Cause {
             None if is_available(pod) => Self::JustStarted,
             None if phase(pod) == Some("Running") => Self::Running,
             None => Self::Preparing("Pending".to_owned()),
+        }
+    }
+
+    /// Returns `true` if the Pod has a node, and is likely to become Ready by itself.
+    pub(super) fn is_normal_start(&self) -> bool {
+        match self {
+            Self::Preparing(_) | Self::Running | Self::JustStarted => true,
+            Self::Unscheduled(_) | Self::Crashes(_) | Self::NoImage(_) | Self::NotCreated(_) => {
+                false
+            }
         }
     }
 

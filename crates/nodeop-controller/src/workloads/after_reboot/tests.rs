@@ -138,6 +138,7 @@ fn timeout_fails_node_with_broken_pod() {
         (with(Capacity::Reduced), no_node(), "warn"),
         (worker(), unready(DNS, Location::OtherNode), "warn"),
         (server, unready(DNS, Location::OtherNode), "fail"),
+        (server, unready(DNS, Location::DisruptedNode), "warn"),
         (server, unready(DNS, Location::UnavailableNode), "warn"),
         (server, unready(WEB, Location::OtherNode), "warn"),
         (repair, unready(WEB, Location::ThisNode), "repair"),
