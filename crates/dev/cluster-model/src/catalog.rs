@@ -58,10 +58,16 @@ pub(crate) enum Entry {
     /// <https://kubevirt.io/user-guide/cluster_admin/node_maintenance/>
     VirtualMachines(Pods),
     /// A Deployment that exits at its start unless its database answers, as Gitea does after
-    /// `DB_RETRIES` attempts. A Pod that has started stays Ready. The database is a StatefulSet.
+    /// `DB_RETRIES` attempts. A Pod that has started stays Ready. The database is a StatefulSet,
+    /// whose first replica is the primary. Further replicas are standbys that no client can use.
     ///
     /// <https://docs.gitea.com/administration/config-cheat-sheet#database-database>
     WithDatabase { client: Pods, database: Pods },
+    /// One Deployment for each Pod, on a slow line. Each has its own image, and the kubelet pulls
+    /// one image at a time.
+    ///
+    /// <https://kubernetes.io/docs/concepts/containers/images/#serial-and-parallel-image-pulls>
+    LargeImages(Pods),
     /// An admission webhook on Pods that fails closed, which is the default. As Kubernetes advises,
     /// it exempts its own namespace and `kube-system`.
     ///
@@ -129,6 +135,15 @@ impl Pods {
             ..App::default()
         }
     }
+}
+
+fn one_app_per_pod(all: &App) -> Vec<App> {
+    let single = |(index, &node)| App {
+        name: format!("{}-{index}", all.name),
+        nodes: vec![node],
+        ..all.clone()
+    };
+    all.nodes.iter().enumerate().map(single).collect()
 }
 
 fn addon(name: &str, owner: Owner, nodes: &[&'static str], change: Option<Change>) -> App {
@@ -199,14 +214,12 @@ impl Entry {
             }],
             Self::VirtualMachines(pods) => {
                 let owner = Owner::Machine(("kubevirt.io/v1", "VirtualMachineInstance"));
-                let all = app(pods, "vm", owner);
-                let machine = |(index, &node)| App {
-                    name: format!("{}-{index}", all.name),
-                    nodes: vec![node],
-                    ..all.clone()
-                };
-                all.nodes.iter().enumerate().map(machine).collect()
+                one_app_per_pod(&app(pods, "vm", owner))
             }
+            Self::LargeImages(pods) => one_app_per_pod(&App {
+                has_large_image: true,
+                ..app(pods, "large", Owner::Deployment)
+            }),
             Self::WithDatabase { client, database } => vec![
                 App {
                     function: Function::Client,
@@ -240,6 +253,7 @@ impl Entry {
             | Self::Brokers(pods)
             | Self::Connectors(pods)
             | Self::VirtualMachines(pods)
+            | Self::LargeImages(pods)
             | Self::Webhook(pods)
             | Self::Runners(pods)
             | Self::Job(pods)

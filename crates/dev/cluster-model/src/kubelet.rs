@@ -74,6 +74,7 @@ impl World {
             is_ready: false,
             restarts: 0,
             lost_run: None,
+            crash_loop: None,
             was_evicted: false,
             reported: None,
         }
@@ -152,7 +153,9 @@ impl World {
             (Run::Running { .. }, None, None) => Probe::Ready,
             _ => Probe::NotReady,
         };
+        let crash_loop = self.crash_loop(state);
         let state = self.pods.get_mut(pod.name()).unwrap();
+        state.crash_loop = crash_loop;
         state.is_ready = probe == Probe::Ready;
         if state.purpose == Purpose::Workload {
             state.previous_message = (probe == Probe::Crashed).then_some("it crashed");
@@ -182,6 +185,9 @@ impl World {
     }
 
     fn start(&mut self, pod: &Object) -> Option<Run> {
+        if !self.pull_large_image(pod.name()) {
+            return None;
+        }
         let state = &self.pods[pod.name()];
         if let Run::Pending { since } = state.run
             && !self.is_due(since + 1)

@@ -3,7 +3,7 @@
 use crate::kubelet::Probe;
 use crate::scenario::NEW_IMAGE;
 use crate::state::app::{BrokenPods, Function, Harm, Replica, Startup, Storage};
-use crate::state::pod::{Exit, PodState};
+use crate::state::pod::{CrashLoop, Exit, LostRun, PodState, Run};
 use crate::state::workload::SLOW_START;
 use crate::time::Seconds;
 use crate::world::World;
@@ -12,6 +12,14 @@ use crate::world::World;
 const WORK_DURATION: Seconds = 150;
 /// Time after which a broken container exits.
 const CRASH_AFTER: Seconds = 3;
+/// Time after which a container with [`Harm::LateCrash`] exits.
+const LATE_CRASH_AFTER: Seconds = 30;
+/// The kubelet's delay before a restart, which doubles with each crash.
+/// <https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#restart-policy>
+const FIRST_BACKOFF: Seconds = 10;
+const MAX_BACKOFF: Seconds = 300;
+/// Time that the pull of a large image takes: a quarter of the model's timeout for workloads.
+const LARGE_PULL: Seconds = 75;
 /// The exit code of a broken container.
 pub(super) const CRASHED: i32 = 1;
 
@@ -20,7 +28,7 @@ impl World {
     pub(crate) fn harm_on(&self, replica: Replica, node: &str) -> Option<Harm> {
         self.apps.all[replica.app].harm.filter(|harm| match harm {
             Harm::BadTemplate => replica.revision == 1,
-            Harm::Crash | Harm::NoMount | Harm::NoDevice => {
+            Harm::Crash | Harm::LateCrash | Harm::NoMount | Harm::NoDevice => {
                 self.machines[node].booted.image == NEW_IMAGE
             }
         })
@@ -52,6 +60,12 @@ impl World {
         } else {
             Probe::NotReady
         };
+        if self.harm_on(replica, &pod.node) == Some(Harm::LateCrash) {
+            return match self.crash_loop(pod) {
+                Some(crash_loop) if !self.is_due(crash_loop.restart) => broken,
+                _ => Probe::Ready,
+            };
+        }
         let duration = match app.startup {
             _ if self.harm_on(replica, &pod.node).is_some() => return broken,
             Startup::Never => return broken,
@@ -68,11 +82,56 @@ impl World {
         }
     }
 
+    /// Returns the crashes that [`Harm::LateCrash`] has caused in this Pod, if there are any yet.
+    pub(crate) fn crash_loop(&self, pod: &PodState) -> Option<CrashLoop> {
+        let Run::Running { since } = pod.run else {
+            return None;
+        };
+        if self.harm_on(pod.replica?, &pod.node)? != Harm::LateCrash {
+            return None;
+        }
+        let mut found: Option<CrashLoop> = None;
+        let mut start = since;
+        let mut backoff = FIRST_BACKOFF;
+        while self.is_due(start + LATE_CRASH_AFTER) {
+            let crash = start + LATE_CRASH_AFTER;
+            found = Some(CrashLoop {
+                crashes: found.map_or(1, |earlier| earlier.crashes + 1),
+                first_crash: since + LATE_CRASH_AFTER,
+                last_run: LostRun::new(start, crash),
+                restart: crash + backoff,
+            });
+            start = crash + backoff;
+            backoff = MAX_BACKOFF.min(2 * backoff);
+        }
+        found
+    }
+
+    /// Queues the pull of a Pod's image on its node. Returns `true` if the node has the image.
+    pub(crate) fn pull_large_image(&mut self, pod: &str) -> bool {
+        let PodState { replica, node, .. } = &self.pods[pod];
+        let Some(Replica { app, .. }) = *replica else {
+            return true;
+        };
+        if !self.apps.all[app].has_large_image || self.home(app) == node {
+            return true;
+        }
+        let pulls = &mut self.apps.pulls;
+        let start = pulls
+            .iter()
+            .filter(|((other, _), _)| other == node)
+            .fold(self.now, |start, (_, &end)| start.max(end));
+        let end = *pulls
+            .entry((node.clone(), app))
+            .or_insert(start + LARGE_PULL);
+        self.is_due(end)
+    }
+
     /// Returns when a container that has been running since `since` could begin its startup. A
     /// client has to wait for its database, and gets `None` while the database is down.
     pub(crate) fn start_of(&self, replica: Replica, since: Seconds) -> Option<Seconds> {
         match self.database_of(replica.app) {
-            Some(database) => Some(self.apps.scales[database].serving_since?.max(since)),
+            Some(database) => Some(self.apps.scales[database].first_serving_since?.max(since)),
             None => Some(since),
         }
     }

@@ -122,6 +122,10 @@ pub(super) enum Defect {
     BreaksVolumes,
     /// The applications of the first entry crash on the image.
     BreaksFirstEntry,
+    /// They have no readiness probe, and crash only after half a minute.
+    ///
+    /// <https://github.com/k3s-io/k3s/issues/1626>
+    CrashesFirstEntryLate,
     /// The image lacks a device that the applications of the first entry need to be scheduled.
     LosesDevice,
     /// The image's version of CoreDNS does not start.
@@ -139,6 +143,7 @@ impl Defect {
         match self {
             Self::BreaksVolumes if has_network_volume => Some(Harm::NoMount),
             Self::BreaksFirstEntry if entry == 0 => Some(Harm::Crash),
+            Self::CrashesFirstEntryLate if entry == 0 => Some(Harm::LateCrash),
             Self::LosesDevice if entry == 0 => Some(Harm::NoDevice),
             Self::BreaksAddon | Self::BreaksLateAddon if app.name == "coredns" => {
                 Some(Harm::BadTemplate)

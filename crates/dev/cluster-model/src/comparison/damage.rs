@@ -9,7 +9,9 @@ impl World {
     /// Returns the Pods that the bad image has broken, unless their application has all its
     /// replicas anyway.
     pub(super) fn broken_members(&self, app: usize) -> Vec<Member> {
-        if self.apps.all[app].harm.is_none() || !self.has_missing_pods(app) {
+        // A Pod that crashes late works at times. `check_no_crash_loop` covers it.
+        let is_harmless = matches!(self.apps.all[app].harm, None | Some(Harm::LateCrash));
+        if is_harmless || !self.has_missing_pods(app) {
             return Vec::new();
         }
         let mut members = self.members(app);

@@ -34,7 +34,7 @@ impl Cluster {
         random.is_slow = random.one_in(4);
         let entries = random.entries();
         let has_storage = entries.iter().any(|entry| entry.health_check().is_some());
-        Self {
+        let mut cluster = Self {
             control_plane,
             workers,
             tainted,
@@ -65,7 +65,9 @@ impl Cluster {
             must_complete: false,
             defect: Some(random.defect(&entries)),
             entries,
-        }
+        };
+        random.add_reported_cases(&mut cluster);
+        cluster
     }
 }
 
@@ -113,6 +115,39 @@ impl Generator {
         }
         self.rng.shuffle(&mut entries);
         entries
+    }
+
+    /// Adds workloads about which the users of other projects have reported problems. They are
+    /// drawn last, so a seed that gets none of them keeps the cluster that it had without them.
+    fn add_reported_cases(&mut self, cluster: &mut Cluster) {
+        let is_plain = |pods: &Pods| pods.change.is_none() && pods.startup != Startup::Never;
+        if matches!(&cluster.entries[0], Entry::Deployment(pods) if is_plain(pods))
+            && self.one_in(3)
+        {
+            cluster.defect = Some(Defect::CrashesFirstEntryLate);
+        }
+        let entry = match self.rng.u32(..20) {
+            // A primary and its standby.
+            0 | 1 => Entry::WithDatabase {
+                client: self.replicated(),
+                database: Pods {
+                    storage: Some(Storage::Local),
+                    ..self.pods(2)
+                },
+            },
+            // A backup of a local volume.
+            2 => Entry::Job(Pods {
+                storage: Some(Storage::Local),
+                pdb: Some(PdbLimit::MinAvailable(1)),
+                ..self.pods(1)
+            }),
+            3 => Entry::LargeImages(Pods {
+                hosts: vec![self.host(); self.pick([3, 5, 6])],
+                ..Pods::default()
+            }),
+            _ => return,
+        };
+        cluster.entries.push(entry);
     }
 
     fn application(&mut self) -> Entry {

@@ -96,6 +96,7 @@ impl World {
                 };
                 Some(self.start_of(replica, since)? + duration)
             })
+            .chain(self.apps.pulls.values().copied())
             .any(|ready_at| self.now < ready_at + REACTION_TIME)
     }
 

@@ -1,5 +1,6 @@
 //! G9 for the applications of a generated cluster: what they lose, and whether their PDBs hold.
 
+use super::REACTION_TIME;
 use crate::apps::Member;
 use crate::script::FIRST_OPERATION;
 use crate::state::app::{Eviction, Owner, Replica, Startup};
@@ -27,6 +28,14 @@ impl World {
         for app in 0..self.apps.all.len() {
             let serves = self.serving_replicas(app) > 0;
             track(&mut self.apps.scales[app].serving_since, serves, self.now);
+            let first_serves = self.pods.iter().any(|(name, state)| {
+                state
+                    .replica
+                    .is_some_and(|replica| replica.app == app && replica.ordinal == 0)
+                    && self.pod(name).is_some_and(|pod| self.is_serving(&pod))
+            });
+            let since = &mut self.apps.scales[app].first_serving_since;
+            track(since, first_serves, self.now);
             if !serves && self.now >= FIRST_OPERATION && self.has_missing_pods(app) {
                 self.apps.outages.entry(app).or_insert(self.now);
             }
@@ -71,6 +80,40 @@ impl World {
                     format!("{node} reboots under {}, which is short already", pdb.name);
                 self.violate("G9 reboot-breaks-budget", explanation);
             }
+            // A Job ends by itself, so waiting always helps.
+            let is_job = self.apps.all[pdb.apps[0]].owner == Owner::Job;
+            if here > 0 && elsewhere < status.desired && is_job {
+                let explanation = format!("{node} reboots under the Job of {}", pdb.name);
+                self.violate("G9 reboot-ends-protected-job", explanation);
+            }
+        }
+    }
+
+    /// Checks the moment at which a rebooted node succeeds. No application that had a Pod there may
+    /// have been crashing since, on this node or on one that counts as upgraded. A crash that comes
+    /// after the success is a documented exception.
+    pub(super) fn check_no_crash_loop(&mut self, operation: &str, node: &str) {
+        let record = &self.history.operations[operation];
+        let attempt = self.history.request(operation).nodes.get(node);
+        let claimed_at = attempt.map_or(0, |attempt| attempt.claimed_at);
+        let was_here = |app: usize| {
+            self.apps.all[app].pin(0) == Some(node)
+                || (self.apps.evictions.iter())
+                    .any(|eviction| eviction.app == app && eviction.node == node)
+        };
+        let crashing = self.pods.iter().find(|(_, pod)| {
+            pod.crash_loop
+                .zip(pod.replica)
+                .is_some_and(|(crash_loop, replica)| {
+                    (claimed_at..self.now.saturating_sub(REACTION_TIME))
+                        .contains(&crash_loop.first_crash)
+                        && was_here(replica.app)
+                        && record.entry(&pod.node)["phase"] == "Completed"
+                })
+        });
+        if let Some((name, pod)) = crashing {
+            let explanation = format!("{node} succeeds, and {name} crashes on {}", pod.node);
+            self.violate("G9 bad-image-crash-loop-accepted", explanation);
         }
     }
 

@@ -218,6 +218,7 @@ impl World {
             }
             if reboots {
                 self.check_success(operation, node);
+                self.check_no_crash_loop(operation, node);
             }
         }
     }

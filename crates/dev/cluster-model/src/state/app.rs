@@ -110,7 +110,7 @@ pub(crate) enum Function {
     PostgresPlugin,
     Monitor,
     Osd,
-    /// Cannot start while its database, which is the next application, has no serving Pod.
+    /// Cannot start while its database, which is the next application, has no serving primary.
     Client,
 }
 
@@ -156,6 +156,8 @@ pub(crate) struct App {
     pub(crate) pdb: Option<PdbLimit>,
     pub(crate) unhealthy_pods: UnhealthyPods,
     pub(crate) startup: Startup,
+    /// Whether a node that has not run the application needs minutes to pull its image.
+    pub(crate) has_large_image: bool,
     pub(crate) change: Option<Change>,
     /// Time from the first boot of an image until `change` happens.
     pub(crate) change_delay: Seconds,
@@ -170,6 +172,8 @@ pub(crate) struct App {
 pub(crate) enum Harm {
     /// They crash on a node that runs the image.
     Crash,
+    /// They are Ready there at once, but exit after half a minute each time.
+    LateCrash,
     /// They cannot mount their volume there.
     NoMount,
     /// They are not scheduled there.
@@ -238,6 +242,8 @@ pub(crate) struct Scale {
     pub(crate) crashes: Seconds,
     /// Since when the application has had a serving Pod.
     pub(crate) serving_since: Option<Seconds>,
+    /// Since when the replica with the ordinal 0 has been serving.
+    pub(crate) first_serving_since: Option<Seconds>,
     /// The ordinal of a database's primary.
     pub(crate) primary: usize,
     /// The ordinal of the previous primary, and the time at which it is back as a replica.
@@ -263,6 +269,8 @@ pub(crate) struct Apps {
     pub(crate) pdbs: Vec<Pdb>,
     /// The node to which each volume is attached.
     pub(crate) attachments: BTreeMap<String, String>,
+    /// When the pull of a large image ends, by node and application.
+    pub(crate) pulls: BTreeMap<(String, usize), Seconds>,
     /// The number of large Pods that fit on a node.
     pub(crate) capacity: usize,
     /// The number of replicas of each Longhorn volume, if the cluster has Longhorn.

@@ -44,7 +44,7 @@ pub(crate) enum Run {
     Ended { at: Seconds, exit: Exit },
 }
 
-/// A run of a container that a reboot has interrupted.
+/// A run of a container that a reboot or a crash has ended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LostRun {
     pub(crate) ended: Seconds,
@@ -60,6 +60,16 @@ impl LostRun {
             lasted: ended - since + before_start,
         }
     }
+}
+
+/// The crashes of a container that works for a while after each start.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CrashLoop {
+    pub(crate) crashes: u32,
+    pub(crate) first_crash: Seconds,
+    pub(crate) last_run: LostRun,
+    /// When the back-off after the last crash ends.
+    pub(crate) restart: Seconds,
 }
 
 /// The facts of which a Pod's status is made.
@@ -97,6 +107,7 @@ pub(crate) struct PodState {
     /// How often a boot has restarted its container.
     pub(crate) restarts: u32,
     pub(crate) lost_run: Option<LostRun>,
+    pub(crate) crash_loop: Option<CrashLoop>,
     pub(crate) was_evicted: bool,
     /// What the Pod's status shows.
     pub(crate) reported: Option<Report>,
@@ -166,6 +177,14 @@ impl PodState {
                         json!("back-off 10s restarting failed container=app");
                 }
             }
+        }
+        if let Some(crash_loop) = self.crash_loop {
+            let LostRun { ended, lasted } = crash_loop.last_run;
+            containers[0]["restartCount"] = json!(self.restarts + crash_loop.crashes);
+            containers[0]["lastState"] = json!({"terminated": {
+                "exitCode": 1, "reason": "Error", "startedAt": timestamp(ended - lasted),
+                "finishedAt": timestamp(ended),
+            }});
         }
         let sidecar_runs = self.has_sidecar && phase == "Succeeded" && !is_terminating;
         if sidecar_runs {
