@@ -25,7 +25,7 @@ use operator_runtime::text::one_line;
 
 pub(crate) use after_last_node::with_after_last_node;
 pub(crate) use coverage::{Results, with_coverage};
-pub(crate) use rollback::{follow_fallbacks, with_rollback};
+pub(crate) use rollback::{follow_fallbacks, may_have_booted_image, with_rollback};
 pub(crate) use transitions::{Report, reports};
 
 /// Maximum length of a condition's message, in bytes.
@@ -127,6 +127,9 @@ pub(crate) fn mirror(
         // `last_updated` is set when the status is written.
         ..before
     };
+    if upgrade.spec.rollback_on_failure && !has_finished(&status.conditions) {
+        rollback::announce(&mut status);
+    }
     // If a recovery stage follows a complete NodeOp, the result of the upgrade is not known yet.
     let has_recovery_stage = status.recovery.is_some()
         || upgrade.spec.first_stage() == UpgradeStage::ActiveBeforeRecovery;

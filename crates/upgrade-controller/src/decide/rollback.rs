@@ -13,7 +13,7 @@
 //! has that image, and a previous one that is worth returning to, is for the node agent to decide.
 
 use api_types::conditions::{Reason, types};
-use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeState, NodeStatus, RebootStatus};
+use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus};
 use api_types::nodeopupgrade::{
     NodeOpUpgrade, NodeOpUpgradeStatus, RollbackNode, RollbackPhase, RollbackStatus, UpgradePhase,
 };
@@ -27,7 +27,7 @@ use super::plan::{
 };
 use super::recovery::is_finished;
 use crate::build::node_op::{rollback_name, rollback_node_op, updated_rollback_spec};
-use crate::status::{self, is_terminal};
+use crate::status::{self, is_terminal, may_have_booted_image};
 
 /// Continues an upgrade whose request needs no new NodeOp. `status` and `then` are the result that
 /// the upgrade would have without a rollback.
@@ -102,14 +102,6 @@ fn begin(observed: &Observed<'_>, status: &NodeOpUpgradeStatus) -> Option<Rollba
         ..RollbackStatus::default()
     };
     (!rollback.nodes.is_empty()).then_some(rollback)
-}
-
-/// Returns `true` if the node has failed, and runs the image or has fallen back from it. A node
-/// that has not rebooted still runs its previous image, and nothing can run on one that is down.
-fn may_have_booted_image(entry: &NodeStatus) -> bool {
-    let has_booted = entry.state == Some(NodeState::Unverified)
-        || entry.reboot_status == Some(RebootStatus::Completed);
-    entry.has_failed_after_command() && has_booted && entry.reason != Some(NodeReason::NodeReplaced)
 }
 
 fn own_node_op<'a>(observed: &Observed<'a>) -> Option<&'a NodeOp> {

@@ -7,7 +7,8 @@
 
 use api_types::conditions::{Reason, types};
 use api_types::nodeop::{
-    CordonOwner, FallbackPhase, NodeOp, NodeStatus, held_up_nodes, main_failure,
+    CordonOwner, FallbackPhase, NodeOp, NodeReason, NodeState, NodeStatus, RebootStatus,
+    held_up_nodes, main_failure,
 };
 use api_types::nodeopupgrade::{
     Deferral, NodeOpUpgrade, NodeOpUpgradeStatus, RollbackNode, RollbackPhase, RollbackStatus,
@@ -23,6 +24,57 @@ use super::{MAX_CONDITION_MESSAGE_BYTES, set};
 const MAX_NAMES: usize = 3;
 const NEXT_STEP: &str = "Set spec.image to a working image.";
 
+/// Returns `true` if the node has failed, and runs the image or has fallen back from it. A node
+/// that has not rebooted still runs its previous image, and nothing can run on one that is down.
+pub(crate) fn may_have_booted_image(entry: &NodeStatus) -> bool {
+    let has_booted = entry.state == Some(NodeState::Unverified)
+        || entry.reboot_status == Some(RebootStatus::Completed);
+    entry.has_failed_after_command() && has_booted && entry.reason != Some(NodeReason::NodeReplaced)
+}
+
+/// Says that the failed nodes are going to be rolled back, while other nodes are still in progress.
+/// Their messages would otherwise advise a rollback by hand.
+pub(super) fn announce(status: &mut NodeOpUpgradeStatus) {
+    let announced: Vec<(String, String)> = status
+        .node_statuses
+        .iter()
+        .filter(|(_, entry)| may_have_booted_image(entry))
+        .map(|(name, entry)| {
+            let message = format!(
+                "{}. The node is rolled back once no other node is in progress.{}",
+                failure(entry),
+                describe_fallback(name, entry)
+            );
+            (name.clone(), message)
+        })
+        .collect();
+    for (name, message) in announced {
+        replace_message(status, &name, &message);
+    }
+}
+
+/// Replaces the message of a node, also where the message of the upgrade quotes it.
+fn replace_message(status: &mut NodeOpUpgradeStatus, node: &str, current: &str) {
+    let entry = status.node_statuses.get_mut(node);
+    let outdated = entry.and_then(|entry| entry.message.replace(current.to_owned()));
+    if let (Some(message), Some(outdated)) = (&mut status.message, outdated) {
+        *message = message.replace(&outdated, current);
+        for condition in &mut status.conditions {
+            condition.message = one_line(message, MAX_CONDITION_MESSAGE_BYTES);
+        }
+    }
+}
+
+/// Returns a space and the sentences about the node's fallback, or nothing if it has none.
+fn describe_fallback(name: &str, entry: &NodeStatus) -> String {
+    entry
+        .fallback
+        .as_ref()
+        .filter(|fallback| fallback.phase != FallbackPhase::Cancelled)
+        .map(|fallback| format!(" {}", fallback.describe(name)))
+        .unwrap_or_default()
+}
+
 /// Copies the fallbacks of failed nodes from the NodeOp, which follows them after it has finished.
 pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeOp) {
     let reported = node_op
@@ -37,14 +89,8 @@ pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeO
             continue;
         }
         entry.fallback.clone_from(&current.fallback);
-        let outdated = std::mem::replace(&mut entry.message, current.message.clone());
-        if let (Some(message), Some(outdated), Some(current)) =
-            (&mut status.message, outdated, &current.message)
-        {
-            *message = message.replace(&outdated, current);
-            for condition in &mut status.conditions {
-                condition.message = one_line(message, MAX_CONDITION_MESSAGE_BYTES);
-            }
+        if let Some(message) = &current.message {
+            replace_message(status, name, message);
         }
     }
 }
@@ -90,13 +136,12 @@ pub(super) fn rolled_back_among(status: &NodeOpUpgradeStatus, failed: &[String])
 
 fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &RollbackNode) {
     let why = rollback.message.as_deref().unwrap_or_default();
-    let fallback = entry
-        .fallback
-        .as_ref()
-        .filter(|fallback| fallback.phase != FallbackPhase::Cancelled)
-        .map(|fallback| format!(" {}", fallback.describe(name)))
-        .unwrap_or_default();
+    let fallback = describe_fallback(name, entry);
     let state = match rollback.phase {
+        // "Rolled back" would sound like a second step back.
+        RollbackPhase::Pending | RollbackPhase::Running if entry.has_fallen_back() => {
+            "The rollback verifies the node's fallback, and makes it permanent.".to_owned()
+        }
         RollbackPhase::Pending | RollbackPhase::Running => {
             "The node is being rolled back.".to_owned()
         }
@@ -104,7 +149,11 @@ fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &RollbackNode) {
             entry
                 .cordon
                 .take_if(|owner| *owner != CordonOwner::Administrator);
-            format!("The node was rolled back to its previous image. {NEXT_STEP}")
+            if entry.has_fallen_back() {
+                format!("The node's fallback is verified and permanent. {NEXT_STEP}")
+            } else {
+                format!("The node was rolled back to its previous image. {NEXT_STEP}")
+            }
         }
         RollbackPhase::Skipped => format!("The node was not rolled back. {why}{fallback}"),
         RollbackPhase::Failed => format!("The rollback has failed too. {why}{fallback}"),
@@ -216,9 +265,7 @@ fn finished(
             let fallback = status
                 .node_statuses
                 .get(name)
-                .and_then(|entry| entry.fallback.as_ref())
-                .filter(|fallback| fallback.phase != FallbackPhase::Cancelled)
-                .map(|fallback| format!(" {}", fallback.describe(name)))
+                .map(|entry| describe_fallback(name, entry))
                 .unwrap_or_default();
             let why = node.message.as_deref().unwrap_or_default();
             (Reason::RollbackFailed, format!("{what} {why}{fallback}"))

@@ -77,6 +77,41 @@ fn upgrade_finishes_as_failed_after_rollback() {
     assert!(!entry.message.as_ref().unwrap().contains("Roll it back"));
 }
 
+// Another node may be in progress for a long time after the failure.
+#[test]
+fn coming_rollback_replaces_advice() {
+    let nodes = format!("{B_FAILED}, c: {{phase: Running}}");
+    for (spec, advice) in [
+        ("image: i", "Roll it back."),
+        (
+            SPEC,
+            "The node is rolled back once no other node is in progress.",
+        ),
+    ] {
+        let mut fixture = Fixture::with_status(spec, RUNNING, &nodes);
+        assert_eq!(fixture.reconcile(), "");
+        assert_eq!(
+            fixture.status().node_statuses["b"].message,
+            Some(format!("Not Ready: DaemonSet csi. {advice}"))
+        );
+    }
+}
+
+#[test]
+fn fallback_is_not_described_as_further_rollback() {
+    let nodes = "b: {phase: Failed, reason: VerifyFailed, report: FellBack v1, state: Unverified, \
+        rebootStatus: completed, failure: 'The node is back on v1.'}";
+    let mut fixture = failed(SPEC, nodes);
+    assert_eq!(fixture.reconcile(), "create rollback");
+    let message = |fixture: &Fixture| fixture.status().node_statuses["b"].message.clone().unwrap();
+    assert_eq!(
+        message(&fixture),
+        "The node is back on v1. The rollback verifies the node's fallback, and makes it permanent."
+    );
+    fixture.report_rollback(COMPLETED, "b: {phase: Completed}");
+    assert!(message(&fixture).contains("on v1. The node's fallback is verified and permanent."));
+}
+
 #[test]
 fn rollback_names_request_of_upgrade() {
     let fixture = started(SPEC);
