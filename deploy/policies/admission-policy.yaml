@@ -38,7 +38,8 @@ spec:
       request.userInfo.username == 'system:serviceaccount:kairos-operator:upgrade-controller' &&
       object.spec.?advanced.?agentImage.hasValue() &&
       variables.images.all(image, image == '' || image == object.spec.advanced.agentImage) &&
-      size(object.spec.command) >= 2 && object.spec.command[0] == '/node-agent' && object.spec.command[1] == 'rollback'
+      [object.spec.?command.orValue([]), object.spec.?preflight.?command.orValue([]), object.spec.?verify.?command.orValue([])].all(
+        command, size(command) >= 2 && command[0] == '/node-agent' && command[1] == 'rollback')
   validations:
   - expression: variables.secrets.all(name, name == '' || name.startsWith('nodeop-'))
     message: use only Secrets whose names start with nodeop-

@@ -11,6 +11,7 @@ use kube::Api;
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use serde_json::{Value, json};
+use upgrade_controller::build::node_op::rollback_node_op;
 
 const POLICY: &str = include_str!("../../../deploy/policies/admission-policy.yaml");
 const OPERATIONS: &str = "kairos-operations";
@@ -191,6 +192,45 @@ async fn recommended_policy_restricts_operations() {
     let elsewhere = create(&cluster, ADMIN, "default", job()).await;
     assert_eq!(elsewhere, Ok(()));
     command_reads_only_its_secrets(&cluster, ours).await;
+    only_controller_rolls_back_with_its_image(&cluster, ours, registry).await;
+}
+
+/// The operator's own image is in another registry than the one that the policy allows.
+async fn only_controller_rolls_back_with_its_image(cluster: &Cluster, image: &str, denial: &str) {
+    let upgrade = json!({
+        "metadata": {"name": "up", "namespace": OPERATIONS, "uid": "1"}, "spec": {"image": image},
+    });
+    let rollback = json!(rollback_node_op(
+        &serde_json::from_value(upgrade).unwrap(),
+        vec!["worker".to_owned()],
+        "ghcr.io/kairos/nodeop-controller:1",
+    ));
+    let created = create(cluster, UPGRADE_CONTROLLER, OPERATIONS, rollback.clone()).await;
+    assert_eq!(created, Ok(()));
+    let other = json!({"image": "busybox"});
+    let shell = json!({"command": ["sh", "-c", "true"]});
+    for (user, change) in [
+        (ADMIN, json!({})),
+        (CONTROLLER, json!({})),
+        (UPGRADE_CONTROLLER, other.clone()),
+        (UPGRADE_CONTROLLER, json!({"preflight": other})),
+        (UPGRADE_CONTROLLER, json!({"verify": other})),
+        (UPGRADE_CONTROLLER, json!({"advanced": null})),
+        (UPGRADE_CONTROLLER, json!({"command": ["/node-agent"]})),
+        (
+            UPGRADE_CONTROLLER,
+            json!({"command": ["/node-agent", "upgrade"]}),
+        ),
+        (UPGRADE_CONTROLLER, shell.clone()),
+        (UPGRADE_CONTROLLER, json!({"preflight": shell})),
+        (UPGRADE_CONTROLLER, json!({"verify": shell})),
+    ] {
+        let mut changed = rollback.clone();
+        json_patch::merge(&mut changed["spec"], &change);
+        let created = create(cluster, user, OPERATIONS, changed).await;
+        let is_denied = created.as_ref().is_err_and(|why| why.contains(denial));
+        assert!(is_denied, "{user}, {change}: {created:?}");
+    }
 }
 
 async fn command_reads_only_its_secrets(cluster: &Cluster, image: &str) {
