@@ -208,6 +208,7 @@ async fn kubectl_get_shows_status_columns() {
     });
     let status = json!({"phase": "Running", "message": "busy", "current": "node-b", "step": "iso",
                         "conditions": conditions, "targetVersion": "v1",
+                        "rollback": {"rolledBack": "node-a"},
                         "summary": {"total": 5, "completed": 3, "done": "3/5", "failed": 1}});
     let shown = [
         (
@@ -220,7 +221,7 @@ async fn kubectl_get_shows_status_columns() {
             "NodeOpUpgrade",
             json!({"image": "kairos:v1"}),
             "nopup",
-            "Running Why v1 3/5 1 AGE node-b kairos:v1 busy",
+            "Running Why v1 3/5 1 node-a AGE node-b kairos:v1 busy",
         ),
         (
             "OSArtifact",

@@ -42,7 +42,7 @@
     summary: {total: 2, pending: 0, running: 1, completed: 1, failed: 0, skipped: 0, done: 1/2}
     current: node-b
     history:
-    - {image: "kairos:v0", result: Failed, time: "2026-01-01T00:00:00Z", failedNodes: [node-b]}
+    - {image: "kairos:v0", result: Failed, time: "2026-01-01T00:00:00Z", failedNodes: [node-b], rolledBackNodes: [node-b]}
     - {image: "kairos:v0", digest: "sha256:a", result: NothingToDo}
     accepted:
       generation: 1
@@ -56,10 +56,16 @@
       nodeOpName: up-recovery-01234
       nodes:
         node-a: {phase: Failed, reason: CommandFailed, message: no space, nodeUID: a-1}
+    rollback:
+      nodeOpName: up-rollback-01234
+      rolledBack: node-b
+      nodes:
+        node-c: {phase: Running, step: Draining, reason: DrainBlocked, message: a PDB, lastUpdated: "2026-01-01T00:00:03Z"}
     conditions:
       - {type: Progressing, status: "True", reason: Running, message: "", lastTransitionTime: "2026-01-01T00:00:00Z"}
     nodeStatuses:
       node-a: {phase: Completed, rebootStatus: completed}
+      node-c: {phase: Failed, failure: no network, watchdogSeconds: 1800, fallback: {phase: Pending, time: "2026-01-01T00:30:00Z"}}
 - case: an image that is left out
   spec: {concurrency: 1}
   rejected: "spec.image: Required value"
@@ -182,3 +188,19 @@
 - case: a number of nodes in quotes
   spec: {image: "kairos:v1", maxFailures: "1"}
   rejected: write a whole number of nodes from 0 without quotes, or a percentage
+- case: a rollback after the first failure
+  spec: {image: "kairos:v1", rollbackOnFailure: true}
+  edit: {stopOnFailure: true}
+- case: a rollback that is requested after the failure
+  spec: {image: "kairos:v1"}
+  status: {phase: Failed, startTime: "2026-01-01T00:00:00Z"}
+  edit: {rollbackOnFailure: true}
+- case: a rollback of an upgrade that does not stop
+  spec: {image: "kairos:v1", rollbackOnFailure: true, stopOnFailure: false}
+  rejected: rollbackOnFailure needs an upgrade that stops at its first failure
+- case: a failure threshold that is added to an upgrade with a rollback
+  spec: {image: "kairos:v1", rollbackOnFailure: true}
+  edit: {maxFailures: 1}
+  rejected: rollbackOnFailure needs an upgrade that stops at its first failure
+- case: a failure threshold without a rollback
+  spec: {image: "kairos:v1", rollbackOnFailure: false, maxFailures: 1}

@@ -58,7 +58,7 @@ tests:
   - {eval_time: 9m, alertname: KairosRollbackFailed}
   - eval_time: 11m
     alertname: KairosRollbackFailed
-    exp_alerts:
+    exp_alerts: &rollback-failed
     - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: failed}
       exp_annotations:
         summary: A failed node was not rolled back
@@ -73,6 +73,7 @@ tests:
           The upgrade default/rejected of site has failed, and its rollback was skipped, was rejected or has failed too.
           Its status has both causes.
         runbook_url: docs/runbooks/upgrade.md#kairosrollbackfailed
+  - {eval_time: 29m, alertname: KairosRollbackFailed, exp_alerts: *rollback-failed}
   - {eval_time: 40m, alertname: KairosRollbackFailed}
 - name: one upgrade makes no progress for 100 minutes, and one makes progress
   interval: 1m
