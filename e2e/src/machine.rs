@@ -32,7 +32,9 @@ use crate::supervisor::ProcessHandle;
 use crate::world::has_finished;
 use crate::{chart, objects, progress, wait};
 use page::Workstation;
-pub use versions::{DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST, NEXT, NODE, image};
+pub use versions::{
+    DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST, NEXT, NODE, STARTS_NO_POD, image,
+};
 
 /// Timeout for one upgrade. Without hardware virtualization, it takes 20 minutes on a busy machine,
 /// and longer if the machine falls back.
@@ -402,6 +404,11 @@ fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
     put(LATEST, &Ok)?;
     put(DOES_NOT_BOOT, &|layer| {
         layer.file("boot/initrd", 0o644, b"no initrd")
+    })?;
+    // k0s and k3s bring their own runc, but each runc needs an IPC namespace for a Pod.
+    put(STARTS_NO_POD, &|layer| {
+        let setting = b"user.max_ipc_namespaces = 0\n";
+        layer.file("usr/lib/sysctl.d/99-no-pod.conf", 0o644, setting)
     })?;
     let node_binary = match system.distribution().release() {
         None => "usr/bin/kubelet".to_owned(),

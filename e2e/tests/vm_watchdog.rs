@@ -1,14 +1,16 @@
-//! Upgrades a virtual machine to images that boot but do not join the cluster. The machine falls
-//! back to its previous image automatically. Only `cargo xtask test vm` runs it.
+//! Upgrades a virtual machine to images that boot but do not join the cluster, or start no Pod. The
+//! machine falls back to its previous image automatically. Only `cargo xtask test vm` runs it.
 
 use std::time::Duration;
 
 use api_types::nodeop::{NodePhase, NodeStatus};
-use e2e::machine::{DOES_NOT_JOIN, Fixture, INSTALLED, NEXT, NODE, Upgrade};
+use e2e::machine::{DOES_NOT_JOIN, Fixture, INSTALLED, NEXT, NODE, STARTS_NO_POD, Upgrade};
 use e2e::wait;
 
 /// Time within which the rollback watchdog removes itself after the machine has joined.
 const DISARM_TIMEOUT: Duration = Duration::from_mins(20);
+/// Time within which a machine that has failed its verification is back on its previous image.
+const FALLBACK_TIMEOUT: Duration = Duration::from_mins(50);
 
 /// The steps take an hour, so all of them run before any result is compared.
 #[tokio::test(flavor = "multi_thread")]
@@ -74,6 +76,31 @@ async fn falls_back_without_network() {
 
     let reason = "booted, but no gateway answers";
     has_failed(&fixture, &status.node_statuses[NODE], &[reason]);
+    assert_eq!(fixture.booted().await.unwrap(), "v3.6.0 COS_PASSIVE");
+}
+
+/// With k0s and k3s, the operator is gone until the machine is back. With a plain kubelet, it runs
+/// on the host, so it may fail the node first and report the fallback later.
+#[tokio::test(flavor = "multi_thread")]
+async fn falls_back_unless_pods_start() {
+    let mut fixture = Fixture::start("no-pod").await.unwrap();
+    let upgrade = Upgrade {
+        version: STARTS_NO_POD,
+        fallback_after: Some(300),
+        ..Upgrade::default()
+    };
+    let mut entry = fixture.upgrade(&upgrade).await.unwrap();
+    let is_reported = wait::within(FALLBACK_TIMEOUT, async || {
+        if let Some(mut status) = fixture.status(&upgrade.name()).await {
+            entry = status.node_statuses.remove(NODE).unwrap();
+        }
+        let message = entry.message.as_deref().unwrap_or_default();
+        message.contains("was not verified in time") || message.contains("has fallen back")
+    })
+    .await;
+    println!("{}", fixture.times);
+    assert!(is_reported, "{entry:#?}");
+    assert_eq!(entry.phase, NodePhase::Failed);
     assert_eq!(fixture.booted().await.unwrap(), "v3.6.0 COS_PASSIVE");
 }
 

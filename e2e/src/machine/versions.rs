@@ -14,6 +14,8 @@ pub const DOES_NOT_BOOT: &str = "v3.8.0";
 pub const DOES_NOT_JOIN: &str = "v3.9.0";
 /// Another version that boots.
 pub const LATEST: &str = "v3.10.0";
+/// A version that joins the cluster, but on which no Pod starts.
+pub const STARTS_NO_POD: &str = "v3.11.0";
 
 /// Returns the name of the image of a version.
 pub fn image(version: &str) -> String {
