@@ -60,10 +60,11 @@ TEXT
 [ -z "$node" ] || [ "$node" = "$(cat /dev/node-name)" ] || behavior=works
 case $behavior in
 works)
-    broken=''
+    defect=''
     [ ! -e /etc/upgrade-seconds ] || sleep "$(cat /etc/upgrade-seconds)"
     ;;
-falls-back) broken=yes ;;
+falls-back) defect=broken ;;
+starts-no-pod) defect=starts-no-pod ;;
 fails)
     # The real one logs the output of rsync, and ends with no more than its exit status.
     echo "2026-12-30T04:00:00Z ERR rsync finished with errors: exit status 11, sending incremental file list"
@@ -76,8 +77,8 @@ esac
 if [ "$system" = active ]; then
     cp "$HOST_DIR/etc/kairos-release" "$state/passive"
     copy_digest "$HOST_DIR" passive
-    rm -f "$state/active.broken"
-    [ -z "$broken" ] || : > "$state/active.broken"
+    rm -f "$state/active.broken" "$state/active.starts-no-pod"
+    [ -z "$defect" ] || : > "$state/active.$defect"
     # The real one keeps the running system if the kernel command line says that it is the passive
     # one. The node agent says so after an earlier upgrade in this boot.
     if ! grep -q COS_PASSIVE "$HOST_DIR/proc/cmdline" && [ ! -e /run/stand-in-upgraded ]; then

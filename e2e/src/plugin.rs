@@ -47,6 +47,20 @@ pub async fn kairos_error(
     stderr
 }
 
+/// Like [`kairos`], for a command that follows an operation which must fail. Returns all that it
+/// has printed.
+pub async fn kairos_until_failed(
+    cluster: &Cluster,
+    namespace: &str,
+    timeout: Duration,
+    args: &[&str],
+) -> String {
+    let output = run(&cluster.kubeconfig(), namespace, timeout, args, 1).await;
+    let output = output.concat();
+    println!("$ kubectl kairos {}\n{output}", args.join(" "));
+    output
+}
+
 async fn run(
     kubeconfig: &Path,
     namespace: &str,

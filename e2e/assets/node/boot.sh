@@ -58,7 +58,12 @@ if [ -e "$node/state/active" ]; then
     cp "$node/state/$system" "$root/etc/kairos-release"
     rm -f "$root/etc/kairos-image-digest"
     [ ! -e "$node/state/$system.digest" ] || cp "$node/state/$system.digest" "$root/etc/kairos-image-digest"
-    echo "BOOT_IMAGE=/boot/vmlinuz console=tty1 root=LABEL=$label" > "$node/cmdline"
+    echo "BOOT_IMAGE=/boot/vmlinuz console=tty1 root=LABEL=$label cos-img/filename=/cOS/$system.img" > "$node/cmdline"
+    # The kubelet is Ready with a runc that fails, because containerd runs it only for a container.
+    if [ -e "$node/state/$system.starts-no-pod" ]; then
+        mount --bind "$root/usr/bin/false" "$root/usr/sbin/runc"
+        : > "$root/run/starts-no-pod"
+    fi
 fi
 
 # An overlay cannot be part of another overlay, so containers and volumes need a plain directory.

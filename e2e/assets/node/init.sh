@@ -60,6 +60,7 @@ fi
 # As the unit of containerd 2 does. Tools that assume 1048576 open files fail on such nodes.
 # shellcheck disable=SC3045 # dash and busybox have both options.
 [ "$(ulimit -Hn)" -le 524288 ] || ulimit -n 524288
+[ ! -e /etc/node/watchdog.sh ] || . /etc/node/watchdog.sh
 name=$(cat /etc/hostname)
 if [ -e /etc/k0s ]; then
     . /usr/local/lib/node/k0s.sh

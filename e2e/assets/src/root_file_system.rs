@@ -18,9 +18,11 @@ pub const MACHINE_RELEASE: &str = "trixie";
 
 /// The packages that a node needs in addition to the smallest Debian. `kairos-agent` needs the last
 /// two, in images of this root file system.
-const NODE_PACKAGES: [&str; 9] = [
+const NODE_PACKAGES: [&str; 10] = [
     "busybox-static",
     "containernetworking-plugins",
+    // For the rollback watchdog.
+    "curl",
     "iproute2",
     "iptables",
     "mount",

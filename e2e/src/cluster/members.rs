@@ -32,7 +32,6 @@ use crate::{assets, images, wait};
 
 const MEMBER: &str = include_str!("../../assets/node/member.sh");
 const K0S_MEMBER: &str = include_str!("../../assets/node/k0s.sh");
-const ROLLBACK: &str = include_str!("../../assets/node/rollback.sh");
 
 const NAMES: [&str; 3] = ["member-1", "member-2", "member-3"];
 const API_SERVER_PORT: u16 = 6443;
@@ -89,14 +88,11 @@ impl Members {
 
         let kubernetes = requested_kubernetes();
         let k0s = K0S.supplied()?;
-        let mut spec = block_in_place(|| match &k0s {
+        let spec = block_in_place(|| match &k0s {
             Some(k0s) => with_k0s(&authority, k0s, supervisor.directory()),
             None => with_servers(&authority, kubernetes.as_deref()),
-        })?;
-        for command in ["mount", "grub-editenv"] {
-            spec.files
-                .insert(format!("usr/sbin/{command}"), ROLLBACK.to_owned());
-        }
+        })?
+        .can_roll_back();
         let specs: Vec<NodeSpec> = addresses()
             .map(|(name, address)| {
                 let mut spec = spec.clone().kairos_release(release);

@@ -22,6 +22,15 @@ case "$2 $3" in
 esac
 "#;
 
+/// Runs the node's command of the same name, for one that busybox lacks.
+const NODE_COMMAND: &str = r#"#!/bin/sh
+for argument; do
+    shift
+    set -- "$@" "${argument#"$HOST_DIR"}"
+done
+exec chroot "$HOST_DIR" "${0##*/}" "$@"
+"#;
+
 /// The result of an upgrade to an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Upgrade {
@@ -33,6 +42,8 @@ pub enum Upgrade {
     FallsBack,
     /// Like `FallsBack`, but only on the node with this name. The other nodes boot the new image.
     FallsBackOn(&'static str),
+    /// The node boots the new image and is Ready, but its runc fails.
+    StartsNoPod,
 }
 
 impl Upgrade {
@@ -43,6 +54,7 @@ impl Upgrade {
             Self::Fails => "fails".to_owned(),
             Self::FallsBack => "falls-back".to_owned(),
             Self::FallsBackOn(node) => format!("falls-back {node}"),
+            Self::StartsNoPod => "starts-no-pod".to_owned(),
         }
     }
 }
@@ -66,6 +78,15 @@ pub fn kairos(busybox: Image, release: &str, upgrade: Upgrade) -> anyhow::Result
         .file("bin/debugfs", 0o755, DEBUGFS.as_bytes())?
         .file("bin/e2fsck", 0o755, b"#!/bin/sh\n")?
         .file("bin/kairos-agent", 0o755, AGENT.as_bytes())
+}
+
+/// Adds the commands that the node agent needs to arm the rollback watchdog, on a node with
+/// [`NodeSpec::runs_watchdog`](crate::nodes::NodeSpec::runs_watchdog).
+pub fn with_watchdog_commands(kairos: Image) -> anyhow::Result<Image> {
+    kairos
+        .file("bin/systemctl", 0o755, b"")?
+        .file("bin/cksum", 0o755, NODE_COMMAND.as_bytes())?
+        .file("bin/curl", 0o755, NODE_COMMAND.as_bytes())
 }
 
 /// Returns a system for Kairos nodes: the root file system in `archive` with the real `agent`.

@@ -10,7 +10,7 @@ mod well_known;
 
 pub use debian::debian;
 pub(crate) use debian::debian_from_archive;
-pub use kairos::{Init, Upgrade, bootable, kairos};
+pub use kairos::{Init, Upgrade, bootable, kairos, with_watchdog_commands};
 pub(crate) use kairos::{SYSTEM_INIT, kairos_system};
 pub use oci_image::{Blobs, Image, ImageConfig};
 pub use registry::serve;

@@ -166,6 +166,12 @@ impl Node {
             .with_context(|| format!("failed to keep node {} off", self.name))
     }
 
+    /// Undoes [`Node::stay_off_at_reboots`].
+    pub fn come_back_at_reboots(&self) -> anyhow::Result<()> {
+        fs::remove_file(self.directory.join("stay-off"))
+            .with_context(|| format!("failed to let node {} come back", self.name))
+    }
+
     /// Boots a node that is off.
     pub async fn power_on(&self) -> anyhow::Result<()> {
         let before = self.boots()?;

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+const ROLLBACK: &str = include_str!("../../assets/node/rollback.sh");
+const SYSTEMCTL: &str = include_str!("../../assets/node/systemctl.sh");
+const WATCHDOG: &str = include_str!("../../assets/node/watchdog.sh");
+
 /// The boot state of a Kairos node, as the kernel command line shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum BootState {
@@ -125,10 +129,32 @@ impl NodeSpec {
     }
 
     /// Adds the files that the upgrade preflight checks for automatic fallback: the systemd
-    /// directory and the Kairos GRUB environment. Nothing else uses them.
+    /// directory and the Kairos GRUB environment.
     #[must_use]
     pub fn can_fall_back(mut self) -> Self {
         self.can_fall_back = true;
+        self
+    }
+
+    /// Adds stand-ins for the commands with which a rollback changes the boot entry.
+    #[must_use]
+    pub fn can_roll_back(self) -> Self {
+        self.file("usr/sbin/mount", ROLLBACK)
+            .file("usr/sbin/grub-editenv", ROLLBACK)
+    }
+
+    /// Starts the rollback watchdog at each boot, if an upgrade has armed it. That needs an image
+    /// [with its commands](crate::images::with_watchdog_commands).
+    #[must_use]
+    pub fn runs_watchdog(self) -> Self {
+        self.can_fall_back()
+            .can_roll_back()
+            .file("usr/sbin/systemctl", SYSTEMCTL)
+            .file("etc/node/watchdog.sh", WATCHDOG)
+    }
+
+    fn file(mut self, path: &str, content: &str) -> Self {
+        self.files.insert(path.to_owned(), content.to_owned());
         self
     }
 

@@ -18,7 +18,7 @@ use kube::api::{ListParams, LogParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
-use super::{NODE, REGISTRY, ends};
+use super::{NODE, REGISTRY, ends, fallback};
 
 /// The name of the upgrade, which is the chart's default.
 pub(crate) const NAME: &str = "kairos";
@@ -121,8 +121,9 @@ impl<'a> AutoUpdate<'a> {
         let cluster = &self.world.cluster;
         let namespace = self.world.name();
         let reboots = ends(self.nodes).len();
-        self.publish(BAD, Upgrade::FallsBack);
+        self.publish(BAD, Upgrade::StartsNoPod);
         self.run_job("Succeeded", "kairos edited").await;
+        fallback::node_comes_back_without_operator(self.world, self.nodes, &release(GOOD)).await;
         self.finishes(BAD, UpgradePhase::Failed).await;
         self.has_label("kairos.io/boot-state", "passive").await;
         self.publish(FIXED, Upgrade::Works);
@@ -130,6 +131,7 @@ impl<'a> AutoUpdate<'a> {
         assert_eq!(self.upgrade().await.spec.image, image(BAD));
         let error = kairos_error(cluster, namespace, TIMEOUT, &["run", "--reboot"]).await;
         assert!(error.contains(&format!("{NODE} is left out")), "{error}");
+        fallback::late_rollback_only_verifies(self.world).await;
 
         // An administrator returns to the previous image. The pause saves the test a reboot.
         kairos(cluster, namespace, TIMEOUT, &["pause"]).await;
@@ -147,7 +149,7 @@ impl<'a> AutoUpdate<'a> {
             .await;
         self.run_job("Succeeded", "The upgrade stays paused").await;
         assert_eq!(self.upgrade().await.spec.image, image(FIXED));
-        assert_eq!(ends(self.nodes).len(), reboots + 1);
+        assert_eq!(ends(self.nodes).len(), reboots + 2);
     }
 
     pub(crate) fn job_uses_all_permissions(&self) {
@@ -178,6 +180,7 @@ impl<'a> AutoUpdate<'a> {
     /// Pushes a release, with some of the tags that Kairos publishes beside it.
     fn publish(&self, version: &str, upgrade: Upgrade) {
         let content = images::kairos(self.nodes.busybox().unwrap(), &release(version), upgrade);
+        let content = images::with_watchdog_commands(content.unwrap());
         let blobs = content.unwrap().finish().unwrap();
         let mirrored = image(version).replace(REGISTRY, MIRROR);
         for name in [

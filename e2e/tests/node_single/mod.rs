@@ -3,6 +3,7 @@
 //! elsewhere.
 
 mod auto_update;
+mod fallback;
 
 use api_types::nodeop::{NodeOp, Phase};
 use e2e::chart;
@@ -81,6 +82,7 @@ webhooks:
 async fn single_node_is_upgraded_and_rebooted() {
     let spec = NodeSpec::new(NODE)
         .control_plane()
+        .runs_watchdog()
         .kairos_release(auto_update::release(auto_update::FIRST));
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&[spec]).await.unwrap();
     let world = World::<NodeOp>::new(&cluster, "single").await;
@@ -123,6 +125,7 @@ async fn single_node_is_upgraded_and_rebooted() {
     updates.new_release_is_installed_once().await;
     assert_is_back(&world, &nodes, auto_update::NAME, 3).await;
     assert_eq!(pods(&world.client).await, before, "restarted, not replaced");
+    fallback::verified_image_is_kept(&nodes).await;
     updates.bad_release_stops_updates().await;
     updates.job_uses_all_permissions();
 }

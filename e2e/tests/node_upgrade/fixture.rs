@@ -53,7 +53,7 @@ impl Fixture {
         let [control, first, second] = NODES.map(|name| {
             let spec = NodeSpec::new(name).kairos_release(release("v3.5.0"));
             // The node-labeller would set this label.
-            spec.label("kairos.io/managed", "true")
+            spec.label("kairos.io/managed", "true").can_roll_back()
         });
         let specs = [control.control_plane(), first, second];
         let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();

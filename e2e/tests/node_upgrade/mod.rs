@@ -4,6 +4,7 @@
 mod desired_state;
 mod fixture;
 mod requests;
+mod rollback;
 mod workloads;
 
 use api_types::nodeop::{NodePhase, NodeStep, RebootStatus};

@@ -10,18 +10,20 @@ use k8s_openapi::api::core::v1::Service;
 use serde_json::json;
 
 use super::fixture::{Fixture, NODES};
+use super::rollback;
 use super::workloads::create_local_volumes;
 
 const WORKLOADS: &str = include_str!("requests.yaml");
 const IMAGE: &str = "registry.example.com/kairos:good";
 const SERVERS: [&str; 2] = ["web", "db"];
 /// What the client logs instead of the name of a Pod.
-const FAILED: &str = "failed";
+pub(crate) const FAILED: &str = "failed";
 /// Number of requests to each Service for which a node stays off. Each has an even chance of going
 /// to a Pod that is left there.
 const WHILE_OFF: usize = 50;
 
-/// No request is lost even if the replicas have local volumes, or no PDB.
+/// No request is lost even if the replicas have local volumes, or no PDB. That also holds while a
+/// second image, which breaks another workload, is installed and rolled back.
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_lose_no_request() {
     let fixture = Fixture::start().await;
@@ -43,9 +45,19 @@ async fn replicas_lose_no_request() {
     }
     let status = fixture.world.finished("good").await;
     assert_eq!(status.phase, Some(UpgradePhase::Completed), "{status:#?}");
+    assert_none_lost(&fixture, before);
 
+    for worker in workers {
+        fixture.node(worker).come_back_at_reboots().unwrap();
+    }
+    rollback::broken_deployment_is_rolled_back(&fixture, "good").await;
+    assert_none_lost(&fixture, before);
+}
+
+/// Checks the requests to each server, except the first ones.
+fn assert_none_lost(fixture: &Fixture, before: [usize; 2]) {
     for (app, before) in SERVERS.into_iter().zip(before) {
-        let answers = answers(&fixture, app).split_off(before);
+        let answers = answers(fixture, app).split_off(before);
         let failed = answers.iter().filter(|answer| *answer == FAILED).count();
         assert_eq!(failed, 0, "of {} requests to {app}", answers.len());
     }
@@ -104,7 +116,7 @@ async fn power_on_once_missed(fixture: &Fixture, name: &str) {
 }
 
 /// Returns the result of each request to a Service so far.
-fn answers(fixture: &Fixture, app: &str) -> Vec<String> {
+pub(crate) fn answers(fixture: &Fixture, app: &str) -> Vec<String> {
     let log = fixture
         .node(NODES[0])
         .written_file(&format!("/answers/{app}"));
