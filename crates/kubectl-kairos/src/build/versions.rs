@@ -21,6 +21,8 @@ const KUBERNETES_NAMES: [&str; 6] = ["k3s", "k0s", "rke2", "k8s", "kubeadm", "ku
 const BUILD_PREFIXES: [&str; 3] = ["-k3s", "-k0s.", "-rke2r"];
 /// Kairos has no image with an older minor version, so `k3s-1.4.2` is the image's own version.
 const MIN_KUBERNETES_MINOR: u64 = 20;
+/// The words whose number names hardware, and not a version: `rpi5` does not succeed `rpi4`.
+const HARDWARE: [&str; 2] = ["rpi", "arm"];
 const PRERELEASES: [&str; 3] = ["rc", "alpha", "beta"];
 /// The shortest abbreviation that Git uses for a commit by default.
 const MIN_COMMIT_LENGTH: usize = 7;
@@ -50,13 +52,22 @@ pub(crate) struct VersionTag {
 }
 
 impl VersionTag {
-    /// Returns the pattern without its remaining versions, such as that of a driver or of Ubuntu.
+    /// Returns the pattern without what a publisher may change from one release to the next: the
+    /// `v` before the version, and the numbers that end a word, as in `cuda12.1` or `fedora-41`.
     pub(crate) fn outline(&self) -> String {
-        let versions = dotted_numbers(&self.pattern)
-            .into_iter()
-            .map(|number| (number.range, ""))
+        let pattern = self.pattern.replace("v{version}", VERSION);
+        let words: Vec<&str> = pattern
+            .split(SEPARATORS)
+            .map(|word| {
+                if HARDWARE.iter().any(|name| word.starts_with(name)) {
+                    word
+                } else {
+                    word.trim_end_matches(|letter: char| letter.is_ascii_digit())
+                }
+            })
+            .filter(|word| !word.is_empty())
             .collect();
-        replace(&self.pattern, versions)
+        words.join("-")
     }
 }
 
@@ -190,7 +201,7 @@ fn prerelease_length(text: &str) -> Option<usize> {
     (rest.is_empty() || rest.starts_with(SEPARATORS)).then_some(text.len() - rest.len())
 }
 
-/// Returns `true` if a tag or a pattern has a commit, a date, or a build number after its version.
+/// Returns `true` if a tag or a pattern has a commit, a date, or a build number.
 fn names_one_build(text: &str) -> bool {
     let is_number = |word: &str| !word.is_empty() && digits(word) == word.len();
     // This also matches a date such as 20260701. `git describe` puts a `g` before the commit.
@@ -217,6 +228,9 @@ fn names_one_build(text: &str) -> bool {
     let words: Vec<&str> = text.split(SEPARATORS).collect();
     words.iter().any(is_commit)
         || words.windows(3).any(is_date)
+        || words
+            .windows(2)
+            .any(|pair| pair[0] == "build" && is_number(pair[1]))
         || text
             .split_once(VERSION)
             .is_some_and(|(_, suffix)| is_build_number(suffix))

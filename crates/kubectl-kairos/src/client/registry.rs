@@ -38,6 +38,7 @@ pub(crate) struct Registry {
     client: Client,
     /// Such as `quay.io/kairos`.
     prefix: String,
+    is_publisher: bool,
 }
 
 impl Registry {
@@ -62,9 +63,11 @@ impl Registry {
         // Fails only if a provider is already installed.
         let provider = rustls::crypto::ring::default_provider();
         provider.install_default().ok();
+        let prefix = prefix.trim_end_matches('/');
         Ok(Self {
             client: Client::try_from(config).context("failed to create a registry client")?,
-            prefix: prefix.trim_end_matches('/').to_owned(),
+            prefix: prefix.to_owned(),
+            is_publisher: prefix == PUBLISHER,
         })
     }
 
@@ -75,7 +78,7 @@ impl Registry {
 
     /// Returns `true` if this is where Kairos publishes its images, and not a mirror.
     pub(crate) fn is_publisher(&self) -> bool {
-        self.prefix == PUBLISHER
+        self.is_publisher
     }
 
     /// Returns all tags of a repository.
@@ -289,6 +292,16 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::testing;
+
+    impl Registry {
+        /// Returns the same registry, with its requests going to a test server.
+        pub(crate) fn served_at(&self, address: &str) -> Self {
+            Self {
+                is_publisher: self.is_publisher,
+                ..Self::new(&format!("http://{address}/kairos"), None).unwrap()
+            }
+        }
+    }
 
     /// Starts a registry that requires a token and returns one tag per page. Its approved release
     /// is v4.7.0. Returns its URL and a log of the requests.

@@ -260,13 +260,18 @@ impl<'a> Channel<'a> {
                 };
                 Some((release, tag))
             })
-            .filter(|(release, _)| approved.is_none_or(|approved| release.kairos <= *approved))
+            // A release of the series that was passed over for lack of approval is no way on.
+            .filter(|(release, _)| {
+                approved.is_none_or(|approved| {
+                    release.kairos == *approved
+                        || release.kairos < *approved && !release.is_in_series_of(reached)
+                })
+            })
             .collect();
         let (highest, _) = related.iter().max()?;
         if highest.kairos <= reached.kairos {
             return None;
         }
-        // A release of the series that was passed over, as an unapproved one is, is no way on.
         let is_way_on = |release: &Release| {
             release.kairos == highest.kairos
                 || release.kairos >= reached.kairos && !release.is_in_series_of(reached)

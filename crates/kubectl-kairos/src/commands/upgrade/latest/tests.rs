@@ -532,6 +532,32 @@ mod own_images {
         }
     }
 
+    /// No later tag has the pattern of the current one, so a success would hide the end of updates.
+    #[tokio::test]
+    async fn changed_pattern_fails_instead_of_waiting_forever() {
+        let mut outcomes = Vec::new();
+        for (current, next, verb) in [
+            ("1.4.2-fedora-41", "1.4.3-fedora-42", "fail"),
+            ("1.4.2-el9", "1.4.3-el10", "fail"),
+            ("1.4.2-ls123", "1.4.3-ls124", "fail"),
+            ("1.4.2-dev.3", "1.4.3-dev.1", "fail"),
+            ("1.4.2", "v1.4.3", "fail"),
+            ("build-17", "build-18", "fail"),
+            ("main-build.17", "main-build.18", "fail"),
+            // These are other variants, which may be published first.
+            ("1.4.2-rpi4", "1.4.3-rpi5", "keep"),
+            ("1.4.2-armv6", "1.4.3-armv7", "keep"),
+            ("1.4.2-k3s", "1.4.3-k0s", "keep"),
+            ("1.4.2-fedora-41", "1.4.2-fedora-42", "keep"),
+        ] {
+            let world = World::new(&format!("{current} {next}"));
+            let upgrade = completed(&format!("os:{current}@{DIGEST}"), &[]);
+            outcomes.push((verb, world.outcome(&upgrade).await));
+        }
+        outcomes.retain(|(verb, outcome)| !outcome.starts_with(verb));
+        assert!(outcomes.is_empty(), "{outcomes:#?}");
+    }
+
     #[tokio::test]
     async fn rebuild_under_same_version_is_taken() {
         for (status, verb, part) in [
@@ -599,6 +625,45 @@ mod approval {
                 let is_warned = world.notes.lock().unwrap().contains("has not approved");
                 assert_eq!(is_warned, part == "v4.6.0-k3s", "{approved}");
             }
+        }
+    }
+
+    /// A mirror may lack what shows the approval, but Kairos' own repository may not.
+    #[tokio::test]
+    async fn publisher_gets_no_benefit_of_doubt() {
+        let nodes = [hadron("a", "4.5.0/1.36.5")];
+        let current = format!("quay.io/kairos/hadron:{}", tag("4.5.0/1.36.5"));
+        let upgrade = completed(&current, &[]);
+        for (init_tags, verb, part) in [
+            ("v4.5.1=1 v4.6.0=2 latest=1", "set", "v4.5.1-k3s"),
+            ("v4.5.0=1 v4.6.0=2 latest=1", "keep", "not the release"),
+            // The approved release has no image for these nodes, or is from another numbering.
+            ("v4.6.0=1 v4.8.0=2 latest=2", "keep", "not the release"),
+            ("v0.18.0=1 v4.6.0=2 latest=1", "keep", "not the release"),
+            ("v4.6.0=1 latest=2", "fail", "has the digest of latest"),
+            ("v4.6.0=1", "fail", "that Kairos has approved"),
+            ("", "fail", "that Kairos has approved"),
+        ] {
+            let mut world = World::kairos(&nodes, "4.5.0/1.36.5 4.5.1/1.36.5 4.6.0/1.36.5");
+            world.init_tags = World::new(init_tags).tags;
+            let served = world.clone();
+            let respond = move |_: &str, request: &str| served.respond(request);
+            let address = testing::serve(respond.clone()).await;
+            let connection = testing::connection_to(PERMISSIONS, respond).await;
+            let flags = LatestFlags {
+                latest: true,
+                registry: None,
+                ca_file: None,
+            };
+            let note = |line: &str| assert!(!line.contains("warning"), "{line}");
+            let mut source = Source::new(&flags, &upgrade, Stage::Completed, &note).unwrap();
+            source.registry = source.registry.served_at(&address);
+            let outcome = match source.offer(&connection, &json!({})).await {
+                Ok(Offer::Newer(image)) => format!("set {image}"),
+                Ok(other) => format!("keep {other:?}"),
+                Err(error) => format!("fail {error:#}"),
+            };
+            check(&outcome, verb, part);
         }
     }
 
