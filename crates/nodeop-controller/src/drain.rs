@@ -3,8 +3,8 @@
 //! 1. `read` gets the node's Pods, and the `facts` about their PDBs, volumes and replicas.
 //! 2. `rules` gives each Pod its rule. **Start there** to learn what happens to a Pod.
 //! 3. `choose` groups the Pods by the action of their rule, and `plan` holds the result.
-//! 4. `evict` sends the evictions, those of critical Pods last. If none is allowed, `blocked`
-//!    decides whether that needs attention.
+//! 4. `evict` sends the evictions in two waves. If none is allowed, `blocked` decides whether that
+//!    needs attention.
 //!
 //! May use `workloads`, `observe` and what they use.
 
@@ -21,7 +21,7 @@ mod read;
 mod rules;
 
 pub(crate) use choose::KeptPods;
-pub(crate) use evict::Drain;
+pub(crate) use evict::{Drain, Waves};
 pub(crate) use plan::{DrainPlan, plan};
 pub(crate) use read::has_unused_volumes;
 

@@ -414,9 +414,12 @@ pub struct Stall {
 pub struct ReplacementWait {
     /// What is awaited.
     pub phase: ReplacementPhase,
-    /// Time at which the drain last advanced. Not set while Pods shut down.
+    /// Time at which the drain last advanced, or the replacements were found Ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
+    /// True if no Pod has to leave the node any more.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub drained: bool,
     /// The first workload whose replacement is awaited, such as Deployment shop/web.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
@@ -428,13 +431,17 @@ pub struct ReplacementWait {
 /// What a draining node awaits of its replacements, in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ReplacementPhase {
-    /// The drain is not done. A replacement that does not start on an upgraded node may hold it up.
+    /// Pods are leaving the node.
     #[default]
     Evicting,
-    /// The node is empty, and replacements have a few seconds to get a node.
+    /// Replacements have a few seconds to get a node.
     Scheduling,
-    /// The node is empty, and the replacements on upgraded nodes have to become Ready.
+    /// The replacements on upgraded nodes have to become Ready.
     Starting,
+    /// They are Ready, but further Pods have yet to move.
+    Watching,
+    /// They are Ready, and all Pods that can move have left. Nothing is checked again.
+    Passed,
 }
 
 /// The wait for the workloads that the Node's annotation operator.kairos.io/workloads lists.

@@ -12,7 +12,6 @@ use operator_runtime::api::Result;
 use super::pdb;
 use super::plan::DrainPlan;
 use super::pod::pvc_names;
-use super::rules::Rule;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::stall::{self, STALL_THRESHOLD};
 use crate::workloads::counts::PodCounts;
@@ -26,21 +25,24 @@ const MIN_START_TIME: SignedDuration = SignedDuration::from_mins(10);
 
 impl DrainPlan {
     /// Returns `true` if a drain that cannot evict any Pod now is likely to continue by itself.
+    /// `delayed` are the Pods whose evictions the drain itself is holding back.
     pub(super) async fn is_about_to_advance(
         &self,
         pass: &ReconcileContext<'_>,
         node: &str,
         entry: &NodeStatus,
+        delayed: &[&Pod],
     ) -> Result<bool> {
         let denied = || self.choice.evict.iter().map(|(pod, _)| pod);
         let needs_operator = denied().any(|pod| {
             pdb::custom_owner(&pod.metadata).is_some() || pdb::is_managed(&self.pdbs, pod)
         });
+        let delays_volume = delayed.iter().any(|pod| pvc_names(pod).next().is_some());
         let patience = match entry.reason {
             // A blocked drain stays blocked until a Pod leaves, which saves the requests below.
             Some(NodeReason::DrainBlocked) => return Ok(false),
             // Longhorn's PDB allows no eviction while the drain itself delays a Pod with a volume.
-            _ if needs_operator && self.delays_pod_with_volume() => return Ok(true),
+            _ if needs_operator && delays_volume => return Ok(true),
             _ if needs_operator => STALL_THRESHOLD,
             Some(NodeReason::Draining | NodeReason::WorkloadsNotReady) => REACTION_TIME,
             _ => SignedDuration::ZERO,
@@ -68,15 +70,6 @@ impl DrainPlan {
             }
         }
         Ok(false)
-    }
-
-    /// Returns `true` if the eviction of a Pod with a PVC has to wait until a replacement is Ready.
-    fn delays_pod_with_volume(&self) -> bool {
-        let choice = &self.choice;
-        let has_pvc = |(pod, _): &(Pod, _)| pvc_names(pod).next().is_some();
-        let frees_volume = |(_, rule): &(Pod, Rule)| *rule == Rule::FreesVolume;
-        choice.last_ready.iter().any(has_pvc)
-            || (!choice.last_ready.is_empty() && choice.evict.iter().any(frees_volume))
     }
 }
 

@@ -57,7 +57,8 @@ pub(super) fn choose(pods: Vec<Pod>, facts: &Facts<'_>) -> PodChoice {
                 .staying_pdbs
                 .extend(losses.iter().map(|loss| pdb::full_name(loss.pdb)));
             count_if_ready(&mut choice.staying_ready, &pod);
-            choice.evicts_pinned |= rule.action() == Action::Evict;
+            choice.evicts_pinned |=
+                matches!(rule.action(), Action::Evict | Action::EvictInSecondWave);
         }
         if pdb::is_protected(&facts.constraints.pdbs, &pod) {
             choice.protected.extend(Workload::for_pod(&pod));
@@ -98,7 +99,7 @@ impl PodChoice {
                 let left = RemainingPod::new(&pod, why);
                 self.last_ready.push((pod, left));
             }
-            Action::Evict => self.add_eviction(pod, rule),
+            Action::Evict | Action::EvictInSecondWave => self.add_eviction(pod, rule),
         }
     }
 

@@ -1,4 +1,14 @@
 //! Evicts the Pods of a plan, and explains why the remaining Pods are still on the node.
+//!
+//! Pods leave before the Pods that they may depend on. The first wave has the Pods that can move,
+//! and the second wave has the pinned Pods, such as a database on a local volume. In each wave, the
+//! critical Pods go last, because they provide storage or DNS. That makes four [`Stage`]s.
+//!
+//! A stage starts when each Pod of the earlier stages is gone or has been denied. It does not wait
+//! for denied Pods: Longhorn's PDB, for example, stays closed until the volumes of the later stages
+//! are detached. The second wave also waits for the replacements; see `workloads::before_command`.
+
+use std::collections::BTreeMap;
 
 use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::{StreamExt as _, stream};
@@ -14,7 +24,7 @@ use tokio::time::Instant;
 use super::pdb;
 use super::plan::DrainPlan;
 use super::pod::{RemainingPod, describe_pods};
-use super::rules::Rule;
+use super::rules::{Action, Rule};
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
@@ -32,8 +42,51 @@ const MAX_DENIAL_BYTES: usize = 250;
 const CAUSE_PDB: &str = "DisruptionBudget";
 /// The explanation for a Pod whose eviction got a 429 with `Retry-After`.
 const THROTTLED: &str = "the API server is throttling evictions";
+const NOT_EVICTED_YET: &str = "not evicted yet";
 /// Priority classes of Pods that others depend on, such as storage and DNS.
 const CRITICAL_CLASSES: [&str; 2] = ["system-cluster-critical", "system-node-critical"];
+
+/// The waves that a drain may evict now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Waves {
+    FirstOnly,
+    Both,
+}
+
+/// When a Pod is evicted, in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Movable,
+    MovableCritical,
+    Pinned,
+    PinnedCritical,
+}
+
+impl Stage {
+    fn for_pod(pod: &Pod, rule: Rule) -> Self {
+        match (rule.action() == Action::EvictInSecondWave, is_critical(pod)) {
+            (false, false) => Self::Movable,
+            (false, true) => Self::MovableCritical,
+            (true, false) => Self::Pinned,
+            (true, true) => Self::PinnedCritical,
+        }
+    }
+
+    fn is_second_wave(self) -> bool {
+        matches!(self, Self::Pinned | Self::PinnedCritical)
+    }
+
+    /// Returns what the status says about a Pod whose stage has not started.
+    fn why_deferred(self) -> &'static str {
+        match self {
+            Self::Movable => NOT_EVICTED_YET,
+            Self::MovableCritical => "it is critical, so it is evicted last",
+            Self::Pinned | Self::PinnedCritical => {
+                "it fits no other node, so it is evicted after the Pods that do"
+            }
+        }
+    }
+}
 
 /// The progress of a drain.
 #[derive(Debug)]
@@ -73,46 +126,70 @@ impl DrainPlan {
         pass: &ReconcileContext<'_>,
         node: &str,
         entry: &NodeStatus,
+        waves: Waves,
     ) -> Result<Drain> {
         let context = pass.context;
         let choice = &self.choice;
         // The drains of other nodes may be waiting for the memory that this plan has reserved, so
         // stop sending evictions after half the request timeout.
         let deadline = Instant::now() + context.requests.timeout / 2;
-        let (critical, others): (Vec<_>, Vec<_>) =
-            choice.evict.iter().partition(|(pod, _)| is_critical(pod));
-        // The replacement of a last Ready Pod may need a pinned database in order to start, so
-        // defer the eviction of pinned Pods that only have to free a volume.
-        let awaits_replacement = choice.last_ready.iter().any(|(pod, _)| !is_critical(pod));
-        let (deferred, others): (Vec<_>, Vec<_>) = others
-            .into_iter()
-            .partition(|(_, rule)| awaits_replacement && *rule == Rule::FreesVolume);
-        let mut left = [&*choice.ending, &choice.held, &choice.forbidden].concat();
-        let one = |pod| self.evict_one(context, node, pod, deadline);
-        left.extend(run_evictions(others.into_iter().map(one).collect()).await);
-        // Critical Pods are evicted after the other Pods are gone, but do not wait for blocked
-        // Pods: Longhorn's PDB, for example, may be waiting for the volume of a critical Pod.
-        let mut is_advancing = left.iter().any(|left| !left.is_blocked);
-        if !is_advancing && !awaits_replacement {
-            left.extend(run_evictions(critical.into_iter().map(one).collect()).await);
-            is_advancing = left.iter().any(|left| !left.is_blocked);
-        } else {
-            let why = "it is critical, so it is evicted last";
-            left.extend(critical.iter().map(|(pod, _)| RemainingPod::new(pod, why)));
+        let mut stages: BTreeMap<Stage, Vec<&(Pod, Rule)>> = BTreeMap::new();
+        for eviction @ (pod, rule) in &choice.evict {
+            let stage = Stage::for_pod(pod, *rule);
+            stages.entry(stage).or_default().push(eviction);
         }
-        left.extend(choice.last_ready.iter().map(|(_, left)| left.clone()));
-        let why = "it fits no other node, so it is evicted after the Pods that do";
-        left.extend(deferred.iter().map(|(pod, _)| RemainingPod::new(pod, why)));
-        let state = if choice.ending.iter().any(|left| !left.is_blocked) {
+        // A last Ready Pod is neither gone nor denied, so it holds back the stages after its own.
+        let awaits_replacement = choice
+            .last_ready
+            .iter()
+            .map(|(pod, _)| Stage::for_pod(pod, Rule::LastReady))
+            .min();
+        let mut left = [&*choice.ending, &choice.held, &choice.forbidden].concat();
+        let is_any_leaving = |left: &[RemainingPod]| left.iter().any(|left| !left.is_blocked);
+        let is_terminating = is_any_leaving(&left);
+        let is_first_wave_done = left.is_empty()
+            && choice.last_ready.is_empty()
+            && stages.keys().all(|stage| stage.is_second_wave());
+
+        let mut deferred = Vec::new();
+        for (stage, pods) in stages {
+            let must_wait = (stage != Stage::Movable && is_any_leaving(&left))
+                || awaits_replacement.is_some_and(|earlier| earlier < stage)
+                || (stage.is_second_wave() && waves == Waves::FirstOnly);
+            if must_wait {
+                deferred.extend(pods.into_iter().map(|(pod, _)| (pod, stage)));
+            } else {
+                let evict = |pod| self.evict_one(context, node, pod, deadline);
+                left.extend(run_evictions(pods.into_iter().map(evict).collect()).await);
+            }
+        }
+
+        let is_advancing = is_any_leaving(&left);
+        let state = if is_terminating {
             DrainState::Terminating
         } else if is_advancing {
             DrainState::Evicted
+        } else if is_first_wave_done {
+            DrainState::FirstWaveDone
         } else {
             DrainState::HeldUp
         };
+        let delayed: Vec<&Pod> = deferred
+            .iter()
+            .map(|(pod, _)| *pod)
+            .chain(choice.last_ready.iter().map(|(pod, _)| pod))
+            .collect();
         let is_blocked = !is_advancing
             && left.iter().any(|left| left.is_blocked)
-            && !self.is_about_to_advance(pass, node, entry).await?;
+            && !self
+                .is_about_to_advance(pass, node, entry, &delayed)
+                .await?;
+        left.extend(choice.last_ready.iter().map(|(_, left)| left.clone()));
+        left.extend(
+            deferred
+                .iter()
+                .map(|(pod, stage)| RemainingPod::new(pod, stage.why_deferred())),
+        );
         Ok(Drain {
             left,
             state,
@@ -131,7 +208,7 @@ impl DrainPlan {
             return RemainingPod::blocked(pod, THROTTLED);
         }
         if Instant::now() > deadline {
-            return RemainingPod::new(pod, "not evicted yet");
+            return RemainingPod::new(pod, NOT_EVICTED_YET);
         }
         let result = context.requests.evict(&eviction(pod, &self.options)).await;
         context.metrics.evicted(result.as_ref().err());

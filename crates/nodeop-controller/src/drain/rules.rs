@@ -92,6 +92,8 @@ pub(super) enum Action {
     AwaitReplacement,
     /// Requests the eviction until the Pod's PDB allows it.
     Evict,
+    /// Like `Evict`, but only in the second wave: a replacement may need the Pod in order to start.
+    EvictInSecondWave,
 }
 
 /// Rules that differ only by facts which are expensive to read.
@@ -202,11 +204,11 @@ impl Rule {
             Self::Forbidden => Action::FailNode,
             Self::AlwaysDenied => Action::FailNodeOrEvict,
             Self::LastReady => Action::AwaitReplacement,
-            Self::Movable
-            | Self::OperatorDecides
-            | Self::HandsOver
-            | Self::FreesVolume
-            | Self::SpareReplica => Action::Evict,
+            // A switchover lasts only seconds, and the new primary serves the replacements.
+            Self::Movable | Self::HandsOver => Action::Evict,
+            Self::OperatorDecides | Self::FreesVolume | Self::SpareReplica => {
+                Action::EvictInSecondWave
+            }
         }
     }
 

@@ -75,8 +75,8 @@ pub(crate) enum Unmet {
     ControlPlane(WaitReason, String),
     /// This Node lacks the operation's claim or its cordon.
     NotClaimed(Box<Node>),
-    /// Pods still have to leave the node.
-    NotDrained(Box<DrainPlan>),
+    /// Pods still have to leave this Node.
+    NotDrained(Box<Node>, Box<DrainPlan>),
     /// The API server would reject a Pod that the operation needs.
     PodRejected(String),
 }
@@ -95,7 +95,7 @@ pub(crate) async fn check(
     };
     let kept_pods = match drain::plan(pass, &node, Some(entry)).await? {
         Some(plan) if !plan.is_done() => {
-            return Ok(Check::Failed(Unmet::NotDrained(Box::new(plan))));
+            return Ok(Check::Failed(Unmet::NotDrained(node, Box::new(plan))));
         }
         Some(plan) => plan.kept_pods().clone(),
         None => KeptPods::default(),

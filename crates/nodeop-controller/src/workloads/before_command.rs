@@ -5,21 +5,37 @@
 //! are evicted from the second node are the first real test, and they run while the second node is
 //! still unchanged. If they do not start, the *first* node fails, and the second one is released.
 //!
-//! For example, `a` is upgraded, and the Pod of `web` moves there from `b`. The timeout is 600 s:
+//! The drain must not spoil this test. A replacement may need a Pod that fits only the drained node,
+//! such as the primary of a database on a local volume. So the drain evicts such pinned Pods in a
+//! second wave, which this wait holds back until the replacements are Ready.
+//!
+//! For example, `a` is upgraded. `b` has the Pod of `web`, and the pinned `db-0`, which `web` needs
+//! in order to start. The timeout is 600 s:
 //!
 //! ```text
 //! time   what the reconcile of b finds       phase       timer  action
-//!    0   web-1 was evicted                   Evicting        0  Proceed, with the drain
-//!    4   b is empty; web-2 has no node       Scheduling      0  AwaitScheduling
+//!    0   web-1 was evicted                   Evicting        0  Proceed, with the first wave
+//!    4   web-1 is gone; web-2 has no node    Scheduling      0  AwaitScheduling
 //!    5   web-2 is starting on a              Starting        1  AwaitReady
-//!   30   web-2 is Ready                      Starting       26  Proceed, with the command
+//!   30   web-2 is Ready                      Passed         26  Proceed, with the second wave
+//!   31   db-0 was evicted                    Passed         26  Proceed
+//!   35   b is empty                          Passed         26  Proceed, with the command
 //! or
 //!  604   web-2 still crashes                 Starting      600  FailUpgradedNodes
 //! ```
 //!
-//! A replacement can also hold up the drain itself: a PodDisruptionBudget (PDB) may be waiting for
-//! it, or it may be an operator or an admission webhook that the drain depends on. So the workloads
-//! are also counted in the phase `Evicting`, less and less often.
+//! The first wave may be held up. A PodDisruptionBudget (PDB) may be waiting for a replacement, or
+//! the drain may depend on an operator or an admission webhook that it has evicted. The wait then
+//! takes the same course, but ends in `Watching` instead of `Passed`. That phase releases the second
+//! wave too, because Longhorn's PDB waits for the volumes of pinned Pods. It keeps counting, less
+//! and less often, and the wait starts over when another Pod leaves.
+//!
+//! ```text
+//! Evicting ──▶ Scheduling ──▶ Starting ──▶ Passed
+//!    ▲             ▲            ▲ │
+//!    │             │            │ ▼
+//!    └─────────────┴────────── Watching
+//! ```
 //!
 //! # What must stay true
 //!
@@ -50,8 +66,11 @@ pub(crate) enum DrainState {
     Evicted,
     /// Pods are shutting down.
     Terminating,
-    /// Pods remain, and none may leave now. Or the API server rejects the Pod of the command.
+    /// Pods other than those of the second wave remain, and none may leave now. Or the API server
+    /// rejects the Pod of the command.
     HeldUp,
+    /// Only Pods of the second wave remain.
+    FirstWaveDone,
     /// The command could start.
     Done,
 }
@@ -98,27 +117,22 @@ impl Wait {
     /// reconcile calls this before the other methods.
     pub(super) fn resume(mut self, situation: &Situation<'_>) -> Self {
         let now = situation.now;
-        match (situation.drain, self.state.phase) {
+        match (self.state.phase, situation.drain) {
+            (Phase::Passed, _) | (Phase::Evicting, DrainState::Terminating) => {}
             // If a PDB allows only one eviction at a time, each replica gets the whole timeout.
-            (DrainState::Evicted, _) => {
-                self.timer.restart();
-                self.enter(Phase::Evicting, now, MIN_INTERVAL);
+            (_, DrainState::Evicted | DrainState::Terminating) => self.start_over(now),
+            // The last Pods of the first wave may also have left without an eviction.
+            (Phase::Evicting, _)
+            | (Phase::Watching, DrainState::FirstWaveDone | DrainState::Done) => {
+                self.enter(Phase::Scheduling, now, Some(SCHEDULING_TIME));
             }
-            (DrainState::Terminating, _) => {
-                self.timer.restart();
-                self.state = ReplacementWait::default();
-            }
-            (DrainState::HeldUp, Phase::Evicting) if self.state.since.is_some() => {}
-            (DrainState::HeldUp, _) => self.enter(Phase::Evicting, now, MIN_INTERVAL),
-            (DrainState::Done, Phase::Evicting) => {
-                self.enter(Phase::Scheduling, now, SCHEDULING_TIME);
-            }
-            (DrainState::Done, Phase::Scheduling) if self.is_check_time(now) => {
+            (Phase::Scheduling, _) if self.is_check_time(now) => {
                 self.state.phase = Phase::Starting;
                 self.state.waiting_for = None;
             }
-            (DrainState::Done, Phase::Scheduling | Phase::Starting) => {}
+            (Phase::Scheduling | Phase::Starting | Phase::Watching, _) => {}
         }
+        self.state.drained = situation.drain == DrainState::Done;
         // A replacement may need a database that is down with a node which was cordoned earlier.
         let is_earlier = |claim_time: &Option<Time>| *claim_time <= self.state.since;
         if situation.out_of_service.iter().any(is_earlier) {
@@ -130,8 +144,9 @@ impl Wait {
     /// Returns `true` if the workloads have to be counted now.
     pub(super) fn needs_counts(&self, now: Timestamp) -> bool {
         match self.state.phase {
-            Phase::Evicting => self.state.since.is_some() && self.is_check_time(now),
+            Phase::Evicting | Phase::Passed => false,
             Phase::Scheduling | Phase::Starting => true,
+            Phase::Watching => self.is_check_time(now),
         }
     }
 
@@ -149,19 +164,19 @@ impl Wait {
         counts: &'a WorkloadCounts,
         situation: &Situation<'a>,
     ) -> (Self, Action<'a>) {
-        if self.state.phase == Phase::Scheduling {
-            if let Some(workload) = unscheduled(counts) {
-                self.state.waiting_for = Some(workload.to_string());
-                return (self, Action::AwaitScheduling(workload));
-            }
-            self.state.phase = Phase::Starting;
+        if self.state.phase == Phase::Scheduling
+            && let Some(workload) = unscheduled(counts)
+        {
+            self.state.waiting_for = Some(workload.to_string());
+            return (self, Action::AwaitScheduling(workload));
         }
 
         let failing = failing(counts, situation);
         let Some(&first) = failing.first() else {
-            self.schedule_next_count(situation.now);
+            self.proceed(situation);
             return (self, Action::Proceed);
         };
+        self.state.phase = Phase::Starting;
         self.state.waiting_for = Some(first.workload.to_string());
         self.state.next_check_time = None;
         let action = if !self.timer.has_expired() {
@@ -174,25 +189,44 @@ impl Wait {
         (self, action)
     }
 
-    fn enter(&mut self, phase: Phase, now: Timestamp, until_check: SignedDuration) {
-        self.state = ReplacementWait {
-            phase,
-            since: Some(Time(now)),
-            waiting_for: None,
-            next_check_time: now.checked_add(until_check).ok().map(Time),
-        };
+    /// Makes the transition after a count that has found nothing to wait for.
+    fn proceed(&mut self, situation: &Situation<'_>) {
+        let now = situation.now;
+        match (self.state.phase, situation.drain) {
+            // The longer the drain is held up, the less frequent the counts become.
+            (Phase::Watching, _) => {
+                let since = self.state.since.as_ref().map_or(now, |since| since.0);
+                let interval = now.duration_since(since).clamp(MIN_INTERVAL, MAX_INTERVAL);
+                self.state.next_check_time = now.checked_add(interval).ok().map(Time);
+            }
+            (_, DrainState::HeldUp) => self.enter(Phase::Watching, now, Some(MIN_INTERVAL)),
+            _ => self.enter(Phase::Passed, now, None),
+        }
+    }
+
+    fn start_over(&mut self, now: Timestamp) {
+        self.timer.restart();
+        self.enter(Phase::Evicting, now, None);
+    }
+
+    fn enter(&mut self, phase: Phase, now: Timestamp, until_check: Option<SignedDuration>) {
+        self.state.phase = phase;
+        self.state.since = Some(Time(now));
+        self.state.waiting_for = None;
+        self.state.next_check_time =
+            until_check.and_then(|delay| now.checked_add(delay).ok().map(Time));
     }
 
     fn is_check_time(&self, now: Timestamp) -> bool {
         self.state.next_check_time <= Some(Time(now))
     }
+}
 
-    /// The longer the drain is held up, the less frequent the counts become.
-    fn schedule_next_count(&mut self, now: Timestamp) {
-        let since = self.state.since.as_ref().map_or(now, |since| since.0);
-        let interval = now.duration_since(since).clamp(MIN_INTERVAL, MAX_INTERVAL);
-        self.state.waiting_for = None;
-        self.state.next_check_time = now.checked_add(interval).ok().map(Time);
+/// Returns `true` if the wait no longer holds back the second wave of the drain.
+pub(super) fn releases_second_wave(state: &ReplacementWait) -> bool {
+    match state.phase {
+        Phase::Evicting | Phase::Scheduling | Phase::Starting => false,
+        Phase::Watching | Phase::Passed => true,
     }
 }
 
@@ -208,10 +242,10 @@ fn unscheduled(counts: &WorkloadCounts) -> Option<&Workload> {
 
 /// Returns the workloads whose unready Pods on upgraded nodes count against those nodes.
 fn failing<'a>(counts: &'a WorkloadCounts, situation: &Situation<'_>) -> Vec<&'a MissingReplicas> {
-    // A pinned database that was evicted is down until this node is back. Its clients cannot start
-    // either, so waiting for them would only prolong the outage. An evicted Ceph monitor is also
-    // down without a node, but is no outage, because its PDB has confirmed that the other monitors
-    // are serving.
+    // A database may have found no room on another node, or may have left in the second wave while
+    // the first was held up. It is down until this node is back, and its clients cannot start
+    // either, so waiting for them would only prolong the outage. An evicted Ceph monitor is no such
+    // outage, because its PDB has confirmed that the other monitors are serving.
     let has_outage = counts.missing_replicas.iter().any(|missing| {
         missing.is_down_without_node() && !situation.protected.contains(&missing.workload)
     });

@@ -4,7 +4,7 @@ use api_types::nodeop::{NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::Result;
 
-use super::before_command::{Action, DrainState, Situation, Wait};
+use super::before_command::{Action, DrainState, Situation, Wait, releases_second_wave};
 use super::counts::{MissingReplicas, WorkloadCounts};
 use super::pods::Runs;
 use super::record::RecordedWorkloads;
@@ -38,7 +38,21 @@ pub(crate) fn are_awaited(pass: &ReconcileContext<'_>, node: &Node) -> bool {
         && pass.nodes.keys().any(|name| pass.is_upgraded(name))
 }
 
-/// Takes one step of the wait.
+/// Returns `true` if the drain has to keep its pinned Pods, which replacements may need to start.
+pub(crate) fn hold_second_wave(
+    pass: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+) -> bool {
+    are_awaited(pass, node)
+        && !entry
+            .replacements
+            .as_ref()
+            .is_some_and(releases_second_wave)
+}
+
+/// Takes one step of the wait. If that can end the wait, `node` has to come from the API server,
+/// because the cache may not have its record yet.
 pub(crate) async fn advance(
     pass: &ReconcileContext<'_>,
     node: &Node,

@@ -120,6 +120,7 @@ fn documented_table_matches_rules() {
         Action::FailNode | Action::FailNodeOrEvict => "Fails the node before its cordon.",
         Action::AwaitReplacement => "Evicts it when a replacement is Ready.",
         Action::Evict => "Evicts it.",
+        Action::EvictInSecondWave => "Evicts it in the second wave.",
     };
     let expected: Vec<[String; 4]> = Rule::iter()
         .map(|rule| {

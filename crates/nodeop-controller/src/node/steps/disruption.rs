@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api_types::next_boot::{Installation, NextBoot};
-use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus, ReplacementPhase};
+use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus};
 use api_types::nodeopupgrade::installs_image;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -16,7 +16,7 @@ use crate::annotations::claims::{
 };
 use crate::annotations::marks;
 use crate::annotations::repair::needs_repair;
-use crate::drain::{self, Drain, DrainPlan};
+use crate::drain::{self, Drain, DrainPlan, Waves};
 use crate::health::Health;
 use crate::node::control_plane;
 use crate::node::preconditions::{self, Action, Check, Unmet};
@@ -63,8 +63,8 @@ pub(super) async fn draining(
                 replacements::advance(pass, &live, entry, DrainState::Done).await?,
                 StepOutcome::Next(NodeStep::Starting),
             ),
-            Preparation::Evicting(drain) => (
-                replacements::advance(pass, node, entry, drain.state).await?,
+            Preparation::Evicting(live, drain) => (
+                replacements::advance(pass, &live, entry, drain.state).await?,
                 drain.outcome(),
             ),
             // The drain may have evicted the admission webhook that has to admit the Job's Pod.
@@ -117,10 +117,7 @@ fn is_held_back(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
 /// again before its replacements are Ready.
 fn only_awaits_replacements(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> bool {
     entry.reason == Some(NodeReason::WorkloadsNotReady)
-        && entry
-            .replacements
-            .as_ref()
-            .is_some_and(|wait| wait.phase != ReplacementPhase::Evicting)
+        && entry.replacements.as_ref().is_some_and(|wait| wait.drained)
         && pass.earlier_node.is_none()
         && is_cordoned(node)
         && !is_protected(node)
@@ -145,8 +142,8 @@ async fn start_over(
 pub(super) enum Preparation {
     /// The preconditions hold. Contains the Node as it was just read.
     Done(Box<Node>),
-    /// Pods still have to leave the node.
-    Evicting(Drain),
+    /// Pods still have to leave the node. Contains the Node too.
+    Evicting(Box<Node>, Drain),
     /// Another precondition does not hold. Contains the outcome of the step.
     Pending(StepOutcome),
 }
@@ -182,10 +179,9 @@ pub(super) async fn satisfy_preconditions(
         }
         let outcome = match unmet {
             Unmet::NotClaimed(node) => claim(pass, &node, entry, action).await?,
-            Unmet::NotDrained(plan) => {
-                return evict(pass, name, entry, *plan)
-                    .await
-                    .map(Preparation::Evicting);
+            Unmet::NotDrained(node, plan) => {
+                let drain = evict(pass, &node, entry, *plan, action).await?;
+                return Ok(Preparation::Evicting(node, drain));
             }
             Unmet::NodeGone => Some(StepOutcome::InProgress),
             Unmet::AlreadyRebooted => Some(rebooted(entry)),
@@ -361,9 +357,10 @@ async fn claim_first(
 
 async fn evict(
     pass: &ReconcileContext<'_>,
-    name: &str,
+    node: &Node,
     entry: &mut NodeStatus,
     plan: DrainPlan,
+    action: Action,
 ) -> Result<Drain> {
     entry.claim_time.get_or_insert(Time(pass.now));
     match plan.waiting_pods() {
@@ -374,10 +371,15 @@ async fn evict(
         entry.reason,
         Some(NodeReason::Draining | NodeReason::DrainBlocked | NodeReason::WorkloadsNotReady)
     );
+    let waves = if action == Action::Command && replacements::hold_second_wave(pass, node, entry) {
+        Waves::FirstOnly
+    } else {
+        Waves::Both
+    };
     // Evict before publishing the Event. An eviction may need a list, and a list that follows a
     // write waits up to 100 ms for the API server's cache.
-    let evicted = plan.evict(pass, name, entry).await;
-    if !is_draining && let Some(node) = pass.nodes.get(name) {
+    let evicted = plan.evict(pass, &node.name_any(), entry, waves).await;
+    if !is_draining {
         claims::announce(pass.context, node, &pass.owner, claims::NodeEvent::Draining).await;
     }
     evicted

@@ -31,7 +31,7 @@ pub(super) async fn awaiting_reboot(
     }
     match satisfy_preconditions(pass, &name, entry, Action::Reboot).await? {
         Preparation::Done(_) => {}
-        Preparation::Evicting(drain) => return Ok(drain.outcome()),
+        Preparation::Evicting(_, drain) => return Ok(drain.outcome()),
         Preparation::Pending(outcome) => return Ok(outcome),
     }
     if entry.boot_id.is_none() {

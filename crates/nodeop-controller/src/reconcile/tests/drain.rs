@@ -318,6 +318,9 @@ mod operators {
     async fn operator_blocks_drain_despite_pending_replacement() {
         let mut world = rolling(&["a", "b"], &json!({}));
         deploy_managed(&world, "engine", "a");
+        // Longhorn's instance manager looks movable, so it is part of the first wave.
+        let movable = json!({"spec": {"nodeSelector": null}});
+        world.patch(&pod_path("engine-0"), movable);
         deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
         run_for(&mut world, 150).await;
         assert!(exists(&world, "web-1"));

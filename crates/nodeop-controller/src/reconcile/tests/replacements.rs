@@ -304,18 +304,26 @@ async fn clients_of_unschedulable_database_are_not_awaited() {
 }
 
 /// Each monitor and OSD of Rook is a Deployment. Their PDB is closed at the claim, and may be gone
-/// after the eviction.
+/// after the eviction. Here the monitor leaves while the first wave is held up.
 #[tokio::test(start_paused = true)]
 async fn single_replica_released_by_pdb_is_no_outage() {
-    let mut world = failing_replacement(&json!({}), |world| {
-        deploy(world, "ReplicaSet", "mon", &["b"], &pinned());
-        set_pdb(world, "mon", Pdb::with_pods(3).requiring(2).healthy(2));
-    })
-    .await;
-    set_pdb(&world, "mon", Pdb::with_pods(3).requiring(2));
+    let mut world = second_node_is_next();
+    deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
+    deploy(&world, "ReplicaSet", "mon", &["b"], &pinned());
+    for app in ["web", "mon"] {
+        set_pdb(&world, app, Pdb::with_pods(3).requiring(2).healthy(2));
+    }
+    world.reject("/web-0/eviction", 500);
     settle(&mut world).await;
+    set_pdb(&world, "mon", Pdb::with_pods(3).requiring(2));
+    world.reject("/web-0/eviction", 500);
+    settle(&mut world).await;
+    assert!(!exists(&world, "mon-0"));
     add_unschedulable_pod(&world, "mon-1");
     world.remove(&pdb_path("mon"));
+    world.allow_all();
+    settle(&mut world).await;
+    add_unready_pod(&world, "ReplicaSet", "web-1", "a");
     run_for(&mut world, 650).await;
     assert_only_first_node_failed(&world, "web-1 on a");
 }
@@ -450,4 +458,58 @@ async fn ten_replacements_need_20_requests_per_minute() {
     let requests = requests_in_five_minutes(&mut world).await;
     assert_eq!(reason(&world, "b"), "WorkloadsNotReady");
     assert!(requests <= 5 * 20, "{requests}");
+}
+
+/// Returns a cluster in which the client of a pinned primary on `b` is starting on the upgraded `a`.
+async fn client_of_primary() -> World {
+    failing_replacement(&json!({}), |world| {
+        deploy(world, "StatefulSet", "db", &["b", "c"], &pinned());
+    })
+    .await
+}
+
+#[tokio::test(start_paused = true)]
+async fn pinned_primary_leaves_after_its_client_is_ready() {
+    let mut world = client_of_primary().await;
+    run_for(&mut world, 100).await;
+    assert!(exists(&world, "db-0"));
+    set_pod_ready(&world, "web-1", true);
+    for _ in 0..2 {
+        world.reconcile().await.unwrap();
+    }
+    assert!(!exists(&world, "db-0"));
+    // The client's readiness probe may need the primary too.
+    set_pod_ready(&world, "web-1", false);
+    settle(&mut world).await;
+    assert!(is_written(&world, "b"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_image_stops_before_pinned_database_leaves() {
+    let mut world = failing_replacement(&json!({}), |world| {
+        deploy_managed(world, "engine", "b");
+        world.patch(
+            &pod_path("engine-0"),
+            json!({"spec": {"nodeSelector": null}}),
+        );
+        deploy_with_volume(world, "db");
+        attach(world, "db");
+        let on_b = json!({"spec": {"nodeName": "b"}});
+        world.patch(&pod_path("db-0"), on_b.clone());
+        world.patch(&world.paths("/volumeattachments/")[0], on_b);
+    })
+    .await;
+    run_for(&mut world, 650).await;
+    assert_only_first_node_failed(&world, "web-1 on a");
+    assert!(exists(&world, "db-0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn denied_pod_does_not_hold_second_wave() {
+    let mut world = second_node_is_next();
+    deploy(&world, "StatefulSet", "db", &["b", "a"], &pinned());
+    deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
+    set_pdb(&world, "web", Pdb::with_pods(2).requiring(1).healthy(1));
+    settle(&mut world).await;
+    assert!(exists(&world, "web-0") && !exists(&world, "db-0"));
 }

@@ -1,4 +1,4 @@
-use super::DrainState::{Done, Evicted, HeldUp, Terminating};
+use super::DrainState::{Done, Evicted, FirstWaveDone, HeldUp, Terminating};
 use super::*;
 use crate::testing::at;
 use crate::workloads::counts::Location;
@@ -79,17 +79,42 @@ impl Timeline {
 
 #[test]
 fn documented_timeline_holds() {
-    use Phase::{Evicting, Scheduling, Starting};
-    for (second, missing, end) in [
-        (30, vec![], (Starting, 26, "proceed")),
-        (604, vec![failing()], (Starting, 600, "fail others")),
-    ] {
+    use Phase::{Evicting, Passed, Scheduling, Starting};
+    let until_start = || {
         let mut wait = Timeline::new();
         let pending = vec![unready(WEB, Location::NoNode)];
         assert_eq!(wait.at(0, Evicted, vec![]), (Evicting, 0, "proceed"));
-        assert_eq!(wait.at(4, Done, pending), (Scheduling, 0, "schedule"));
-        assert_eq!(wait.at(5, Done, vec![failing()]), (Starting, 1, "wait"));
-        assert_eq!(wait.at(second, Done, missing), end);
+        assert_eq!(
+            wait.at(4, FirstWaveDone, pending),
+            (Scheduling, 0, "schedule")
+        );
+        assert_eq!(
+            wait.at(5, FirstWaveDone, vec![failing()]),
+            (Starting, 1, "wait")
+        );
+        assert!(!releases_second_wave(&wait.wait.state));
+        wait
+    };
+    let mut wait = until_start();
+    assert_eq!(wait.at(30, FirstWaveDone, vec![]), (Passed, 26, "proceed"));
+    assert!(releases_second_wave(&wait.wait.state));
+    assert_eq!(wait.at(31, Evicted, vec![]), (Passed, 26, "proceed"));
+    assert_eq!(wait.at(35, Done, vec![failing()]), (Passed, 26, "proceed"));
+
+    let end = until_start().at(604, FirstWaveDone, vec![failing()]);
+    assert_eq!(end, (Starting, 600, "fail others"));
+}
+
+#[test]
+fn held_up_first_wave_is_checked_again() {
+    for drain in [HeldUp, FirstWaveDone, Done] {
+        let mut wait = Timeline::new();
+        assert_eq!(wait.at(0, HeldUp, vec![]), (Phase::Watching, 0, "proceed"));
+        assert!(releases_second_wave(&wait.wait.state));
+        assert_eq!(
+            wait.at(2, drain, vec![failing()]),
+            (Phase::Starting, 0, "wait")
+        );
     }
 }
 
