@@ -420,6 +420,8 @@ pub struct ReplacementWait {
     /// True if no Pod has to leave the node any more.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub drained: bool,
+    /// The highest number of Ready Pods that this wait has counted.
+    pub most_ready: u32,
     /// The first workload whose replacement is awaited, such as Deployment shop/web.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
@@ -450,6 +452,8 @@ pub enum ReplacementPhase {
 pub struct WorkloadWait {
     /// What is awaited.
     pub phase: WorkloadPhase,
+    /// The highest number of Ready Pods that this wait has counted.
+    pub most_ready: u32,
     /// The first workload that is not back, such as StatefulSet shop/db.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,

@@ -1,9 +1,9 @@
 //! The wait after the reboot: the node's workloads have to come back, and then stay Ready. Pure.
 //!
 //! The node is uncordoned by now. Its *soak* is the time for which its Pods have been Ready without
-//! a restart, and has to reach `minReadySeconds`. The timer runs while a workload is missing. A
-//! crash loop is Ready between its crashes, so the soak that a restart ends is added to the timer
-//! too.
+//! a restart, and has to reach `minReadySeconds`. The timer runs while a workload is missing.
+//! Until all have been back, progress sets it back; see `timer`. A crash loop is Ready between its
+//! crashes, so the soak that a restart ends is added to the timer.
 //!
 //! For example, with a timeout of 600 s and a `minReadySeconds` of 120:
 //!
@@ -121,6 +121,10 @@ impl Wait {
         {
             self.timer.add(self.cost_of_restart(situation));
             self.end_soak();
+        }
+        if self.state.phase == Phase::Returning && !missing_replicas.is_empty() {
+            self.timer
+                .credit_progress(&mut self.state.most_ready, counts);
         }
         let starts_again = match missing_replicas.first() {
             // An application may need a database that is down with another node. DaemonSets come

@@ -40,8 +40,9 @@
 //! # What must stay true
 //!
 //! - Only a Pod on an upgraded node fails a node, and that is the node which fails.
-//! - The wait ends. Its timer starts again only in [`Wait::resume`]: when a Pod leaves the node, and
-//!   while another node is out of service whose own waits are bounded.
+//! - The wait ends. Besides progress, which `timer` explains, only [`Wait::resume`] sets the timer
+//!   back: when a Pod leaves the node, and while another node is out of service whose own waits are
+//!   bounded.
 
 use std::collections::BTreeSet;
 
@@ -164,6 +165,8 @@ impl Wait {
         counts: &'a WorkloadCounts,
         situation: &Situation<'a>,
     ) -> (Self, Action<'a>) {
+        self.timer
+            .credit_progress(&mut self.state.most_ready, counts);
         if self.state.phase == Phase::Scheduling
             && let Some(workload) = unscheduled(counts)
         {
@@ -206,6 +209,7 @@ impl Wait {
 
     fn start_over(&mut self, now: Timestamp) {
         self.timer.restart();
+        self.state.most_ready = 0;
         self.enter(Phase::Evicting, now, None);
     }
 

@@ -27,8 +27,21 @@ pub(super) struct WorkloadCounts {
     /// A workload that has fewer Pods than before, and whose owner cannot be read. Its operator may
     /// be about to create a Pod, or may have scaled down.
     pub may_grow: Option<Workload>,
+    /// The Ready Pods of all counted workloads. Each has at most its recorded number, so that an
+    /// autoscaler cannot prolong a wait.
+    pub ready: u32,
+    /// The time since one of these Pods has last become Ready.
+    pub newest_ready: Option<SignedDuration>,
     /// The runs of the workloads' Ready Pods on the node.
     pub runs: Runs,
+}
+
+impl WorkloadCounts {
+    /// Adds the Ready Pods of a workload to the total.
+    pub(super) fn add_ready(&mut self, pods: &PodCounts, recorded: u32) {
+        self.ready = self.ready.saturating_add(pods.ready.min(recorded));
+        self.newest_ready = shortest(self.newest_ready, pods.newest_ready);
+    }
 }
 
 /// Where a Pod is, relative to the node whose workloads are counted.

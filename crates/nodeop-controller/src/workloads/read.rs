@@ -113,6 +113,7 @@ pub(super) async fn count_workloads(
         ..WorkloadCounts::default()
     };
     for candidate in workloads {
+        counts.add_ready(&candidate.pods, candidate.expected);
         if candidate.pods.ready < candidate.expected && matters(&candidate) {
             let desired = desired(pass.context, &candidate.workload).await?;
             add_if_still_wanted(&mut counts, candidate, &desired, node);

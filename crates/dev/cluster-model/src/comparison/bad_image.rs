@@ -90,7 +90,7 @@ pub(super) fn run(
         match (stage, end) {
             (Stage::BadImage, End::Completed) => spread.check_completion(world),
             (Stage::BadImage, _) => {
-                spread.check_failed_nodes(world, cluster, good_image_completes);
+                spread.check_failed_nodes(world, good_image_completes);
                 if good_image_completes {
                     stage = world.request_fix(cluster);
                     return false;
@@ -328,7 +328,6 @@ impl Spread {
     fn check_failed_nodes(
         &mut self,
         world: &mut World,
-        cluster: &Cluster,
         good_image_completes: bool,
     ) {
         let failed = world.failed_nodes();
@@ -354,7 +353,7 @@ impl Spread {
                 let limit = match self.damage.apps.first() {
                     Some(&app) if world.apps.all[app].is_checked => continue,
                     Some(&app) => self.limit(world, app),
-                    None => world.limit_of_progress(cluster),
+                    None => world.limit_of_progress(),
                 };
                 let explanation = format!("{node} fails with {reason}, and has not rebooted");
                 world.report(limit, "G9 bad-image-fails-unchanged-node", &explanation);

@@ -49,7 +49,7 @@ pub(super) fn run(
         let limit = if cluster.must_complete {
             None
         } else {
-            world.limit_of_progress(cluster)
+            world.limit_of_progress()
         };
         world.report(limit, &format!("G6 good-image-{class}"), &explanation);
         true

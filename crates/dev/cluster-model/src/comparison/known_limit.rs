@@ -29,8 +29,6 @@ pub(super) enum KnownLimit {
     LostDevice,
     /// A drain spares a single replica only if it meets the second Pod of a rolling update.
     SingleReplica,
-    /// The Pods of an ordered StatefulSet together need longer than the timeout.
-    SlowStatefulSet,
     /// The user's PDB keeps a broken Pod on its node, so its volume stays attached and Longhorn's
     /// PDB blocks the drain.
     UnhealthyPodBudget,

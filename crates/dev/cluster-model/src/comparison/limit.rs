@@ -2,16 +2,13 @@
 
 use super::cluster::Cluster;
 use super::known_limit::KnownLimit;
-use crate::state::app::{App, Function, Harm, Owner, Startup, Storage};
+use crate::state::app::{App, Function, Harm, Storage};
 use crate::world::World;
 
 impl Cluster {
     pub(super) fn with_remedy(&self, limit: KnownLimit) -> Self {
         let mut cluster = self.clone();
         cluster.remedies.push(limit);
-        if limit == KnownLimit::SlowStatefulSet {
-            cluster.timeouts = self.timeouts.doubled();
-        }
         cluster
     }
 }
@@ -26,7 +23,7 @@ impl World {
     }
 
     /// Returns the limit that may have stopped or delayed an upgrade, whatever its image.
-    pub(super) fn limit_of_progress(&self, cluster: &Cluster) -> Option<KnownLimit> {
+    pub(super) fn limit_of_progress(&self) -> Option<KnownLimit> {
         let is_crowded = |app: &App| {
             let has_two = |node| app.nodes.iter().filter(|home| *home == node).count() == 2;
             app.function == Function::Postgres
@@ -37,21 +34,12 @@ impl World {
                     .iter()
                     .any(|node| has_two(node) && self.has_drain_timed_out(node))
         };
-        let is_too_slow = |app: &App| {
-            let replicas = app.nodes.len() as u64;
-            app.owner == Owner::StatefulSet
-                && matches!(app.startup, Startup::Seconds(each) if each * replicas >= cluster.timeouts.workload)
-        };
         if self.apps.all.iter().any(is_crowded) {
             Some(KnownLimit::CrowdedPostgres)
-        } else if (0..self.apps.all.len()).any(|app| self.was_crowded_with_database(app)) {
-            Some(KnownLimit::CrowdedClients)
         } else {
-            self.apps
-                .all
-                .iter()
-                .any(is_too_slow)
-                .then_some(KnownLimit::SlowStatefulSet)
+            (0..self.apps.all.len())
+                .any(|app| self.was_crowded_with_database(app))
+                .then_some(KnownLimit::CrowdedClients)
         }
     }
 
@@ -79,7 +67,7 @@ impl World {
     pub(super) fn limit_of_fix(&self, cluster: &Cluster) -> Option<KnownLimit> {
         (0..self.apps.all.len())
             .find_map(|app| self.limit_of_repair(app, cluster))
-            .or_else(|| self.limit_of_progress(cluster))
+            .or_else(|| self.limit_of_progress())
     }
 
     fn limit_of_repair(&self, index: usize, cluster: &Cluster) -> Option<KnownLimit> {

@@ -513,3 +513,32 @@ async fn denied_pod_does_not_hold_second_wave() {
     settle(&mut world).await;
     assert!(exists(&world, "web-0") && !exists(&world, "db-0"));
 }
+
+/// The awaited workload is the first by name, and here its Pod is the last to start.
+#[tokio::test(start_paused = true)]
+async fn timeout_runs_only_while_nothing_improves() {
+    for last_starts in [true, false] {
+        let apps = ["p", "q", "r", "s", "t", "u"];
+        let mut world = second_node_is_next();
+        for app in apps {
+            deploy(&world, "ReplicaSet", app, &["b"], &json!({}));
+        }
+        settle(&mut world).await;
+        for app in apps {
+            add_unready_pod(&world, "ReplicaSet", &format!("{app}-1"), "a");
+        }
+        for app in apps[1..].iter().rev() {
+            run_for(&mut world, 150).await;
+            set_pod_ready(&world, &format!("{app}-1"), true);
+        }
+        run_for(&mut world, 580).await;
+        assert_eq!(reason(&world, "b"), "WorkloadsNotReady");
+        set_pod_ready(&world, "p-1", last_starts);
+        run_for(&mut world, 40).await;
+        if last_starts {
+            assert!(is_written(&world, "b"));
+        } else {
+            assert_only_first_node_failed(&world, "p-1 on a");
+        }
+    }
+}

@@ -369,6 +369,23 @@ mod replicas {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn each_returning_pod_gets_whole_timeout() {
+        let mut world = rolling(&["a"], &json!({}));
+        deploy(&world, "StatefulSet", "db", &["a", "a", "a"], &json!({}));
+        world.reach("a", NodeStep::Verifying).await;
+        let pods = ["db-0", "db-1", "db-2"];
+        for pod in pods {
+            set_pod_ready(&world, pod, false);
+        }
+        pass_verification(&mut world).await;
+        for pod in pods {
+            run_for(&mut world, 400).await;
+            set_pod_ready(&world, pod, true);
+        }
+        assert_completes_soon(&mut world).await;
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn job_pods_are_not_awaited() {
         let mut world = rolling(&["a", "b"], &json!({}));
         let once = json!({"spec": {"restartPolicy": "Never"}});
