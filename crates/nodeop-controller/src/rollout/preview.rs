@@ -345,7 +345,7 @@ async fn pod_findings<'a>(
                 staying
             }
             None if pass.node_op.spec.reboot_on_success => {
-                ready_on_node(context, name, SETTLE_TIME, pass.now).await?
+                ready_on_node(context, node, SETTLE_TIME, pass.now).await?
             }
             None => break,
         };

@@ -8,14 +8,16 @@ use api_types::nodeopupgrade::upgrade_name;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use operator_runtime::api::Result;
 
-use super::pods::{is_available, is_crash_looping, may_be_between_crashes, node_of, pod_id};
+use super::pods::{
+    is_available, is_crash_looping, may_be_between_crashes, may_crash_again, node_of, pod_id,
+};
 use super::read::{Scope, ready_on_node, visit_pods};
 use super::record::{MAX_UNREADY, RecordedWorkloads};
 use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
 use crate::annotations::claims::{self, Cordon, Owner, RecordChange, claimed_by};
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::observed::{is_control_plane, name};
+use crate::state::observed::is_control_plane;
 use crate::state::timeouts::min_ready;
 
 /// Maximum number of addons that a control-plane node adds to its record.
@@ -47,7 +49,7 @@ pub(crate) async fn record(
                 .chain([&earlier])
                 .any(|other| other.ready.contains_key(workload) && !other.was_unready(pod))
         };
-        record.ready = ready_on_node(pass.context, name(node), min_ready(spec), pass.now).await?;
+        record.ready = ready_on_node(pass.context, node, min_ready(spec), pass.now).await?;
         record = record.bounded();
         count_in_cluster(pass, node, &mut record, is_awaited).await?;
         for other in &others {
@@ -96,7 +98,10 @@ async fn count_in_cluster(
             // is recorded as already unready.
             let is_unstable = is_addon
                 && (may_be_between_crashes(pod, soak, pass.now) || is_crash_looping(pod, pass.now));
-            if !is_available(pod) || is_unstable {
+            // The waits would never accept a crash loop, so they must not expect its Pod either.
+            let host = node_of(pod).and_then(|host| pass.nodes.get(host));
+            let is_crashing = may_crash_again(pod, host.map(AsRef::as_ref), pass.now);
+            if !is_available(pod) || is_unstable || is_crashing {
                 if node_of(pod).is_some()
                     && !is_awaited(&workload, pod)
                     && record.unready.len() < MAX_UNREADY

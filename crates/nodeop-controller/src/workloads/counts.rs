@@ -4,13 +4,16 @@
 //! [`PodCounts`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 
-use super::pods::{Runs, is_available, is_late, is_steady, readiness_age, restarts};
+use super::pods::{
+    Runs, is_available, is_late, is_steady, may_crash_again, node_of, readiness_age, restarts,
+};
 use super::record::RecordedWorkloads;
 use super::unready::{Cause, UnreadyPod};
 use super::workload::Workload;
@@ -70,13 +73,15 @@ pub(super) struct Baseline<'a> {
     pub record: &'a RecordedWorkloads,
     /// The runs at the previous count.
     pub runs: &'a Runs,
+    /// All Nodes, which say when they came up.
+    pub nodes: &'a BTreeMap<String, Arc<Node>>,
     pub now: Timestamp,
 }
 
 /// Some Pods, usually those of one workload, counted by state.
 #[derive(Debug, Default)]
 pub(crate) struct PodCounts {
-    /// The Ready Pods. On an upgraded node, they also have to be steady.
+    /// The Ready Pods. Where they test the image, they must not be between two crashes.
     pub ready: u32,
     /// How many of the Ready Pods are on this node.
     pub ready_here: u32,
@@ -114,16 +119,25 @@ pub(crate) struct ReadyPod {
 impl PodCounts {
     /// Counts a Pod.
     pub(super) fn add(&mut self, pod: &Pod, location: Location, baseline: Baseline<'_>) {
-        let Baseline { record, runs, now } = baseline;
+        let Baseline {
+            record,
+            runs,
+            nodes,
+            now,
+        } = baseline;
         if pod.metadata.deletion_timestamp.is_some() {
             self.terminating += u32::from(!is_late(pod, now));
             return;
         }
         let has_restarted = location == Location::ThisNode && runs.is_interrupted(pod);
         self.has_restarted |= has_restarted;
+        let host = node_of(pod).and_then(|host| nodes.get(host));
+        let is_proven = !may_crash_again(pod, host.map(AsRef::as_ref), now);
         let is_ready = match location {
-            Location::UpgradedNode(_) => is_steady(pod, now),
-            _ => is_available(pod) && !has_restarted,
+            // The soak watches the Pods on this node, so they need not be steady yet.
+            Location::ThisNode => is_available(pod) && is_proven && !has_restarted,
+            Location::UpgradedNode(_) => is_steady(pod, now) && is_proven,
+            _ => is_available(pod),
         };
         if is_ready {
             self.add_ready(pod, &location, now);

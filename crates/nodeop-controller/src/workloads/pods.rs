@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition};
+use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod, PodCondition};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use operator_runtime::names::short_hash;
 
-use crate::state::observed::phase;
+use crate::state::observed::{phase, readiness_since};
 use crate::state::timeouts::SETTLE_TIME;
 
 /// A container that has run for this long is not in a crash loop. The kubelet resets its back-off
@@ -15,6 +15,12 @@ use crate::state::timeouts::SETTLE_TIME;
 const STABLE_RUN: SignedDuration = SignedDuration::from_mins(10);
 /// Time from the end of a Pod's grace period after which it should be gone.
 const MAX_TERMINATION_DELAY: SignedDuration = SignedDuration::from_secs(60);
+/// After a crash, a Pod has to stay Ready for this many times the run that has crashed, but for at
+/// most `MAX_PROOF_TIME`.
+const PROOF_FACTOR: i32 = 4;
+const MAX_PROOF_TIME: SignedDuration = SignedDuration::from_mins(1);
+/// The reason that the container runtime gives for a container that has ended with its machine.
+const REASON_LOST: &str = "Unknown";
 /// Maximum number of Pods whose restarts are noticed, which is the default limit of a node.
 const MAX_RUNS: usize = 110;
 
@@ -130,6 +136,32 @@ pub(crate) fn may_be_between_crashes(pod: &Pod, soak: SignedDuration, now: Times
             .any(|container| previous_run(container).is_none_or(|run| run < STABLE_RUN))
 }
 
+/// Returns `true` if a container has crashed since its node `host` came up, and the Pod has not yet
+/// been Ready for much longer than the run that has crashed.
+///
+/// Ten seconds prove nothing for a container that exits after thirty, so it needs a minute. A
+/// container that has exited at once, because its database was still starting, needs only seconds.
+/// The end of a container in a reboot is no crash.
+pub(super) fn may_crash_again(pod: &Pod, host: Option<&Node>, now: Timestamp) -> bool {
+    let host_ready_since = host.and_then(readiness_since);
+    let has_crashed = |container: &&ContainerStatus| {
+        let ended = container
+            .last_state
+            .as_ref()
+            .and_then(|state| state.terminated.as_ref());
+        ended.is_some_and(|ended| {
+            ended.reason.as_deref() != Some(REASON_LOST)
+                && ended.finished_at.as_ref().map(|time| time.0) >= host_ready_since
+        })
+    };
+    containers(pod)
+        .filter(has_crashed)
+        .filter_map(previous_run)
+        .filter(|run| *run < STABLE_RUN)
+        .map(|run| run.saturating_mul(PROOF_FACTOR).min(MAX_PROOF_TIME))
+        .any(|time| has_readiness_changed_within(pod, time, now))
+}
+
 /// Returns `true` if a container has restarted several times, and neither its previous run nor the
 /// current one has lasted long.
 pub(super) fn is_crash_looping(pod: &Pod, now: Timestamp) -> bool {
@@ -188,6 +220,31 @@ mod tests {
 
     use super::*;
     use crate::testing::{at, parse};
+
+    #[test]
+    fn only_crash_in_this_boot_needs_longer_proof() {
+        let ready =
+            |since| json!([{"type": "Ready", "status": "True", "lastTransitionTime": at(since)}]);
+        let host: Node = parse(&json!({"status": {"conditions": ready(0)}}));
+        // The Pod is Ready again from the second 100.
+        for (reason, start, end, proven_at) in [
+            ("Error", 60, 90, 160),
+            ("Completed", 60, 90, 160),
+            ("Error", 88, 90, 108),
+            ("Unknown", 60, 90, 100),
+            ("Error", -40, -10, 100),
+            ("OOMKilled", -600, 90, 100),
+        ] {
+            let ended = json!({"exitCode": 1, "reason": reason, "startedAt": at(start),
+                "finishedAt": at(end)});
+            let container = json!({"name": "c", "lastState": {"terminated": ended}});
+            let pod =
+                json!({"status": {"conditions": ready(100), "containerStatuses": [container]}});
+            let found =
+                (100..200).find(|&now| !may_crash_again(&parse(&pod), Some(&host), at(now)));
+            assert_eq!(found, Some(proven_at), "{pod}");
+        }
+    }
 
     #[test]
     fn deleted_or_failed_pod_is_not_available() {

@@ -12,7 +12,9 @@ use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
 use super::counts::{Baseline, Location, MissingReplicas, PodCounts, WorkloadCounts};
-use super::pods::{Runs, is_available, is_finishing, may_be_between_crashes, node_of};
+use super::pods::{
+    Runs, is_available, is_finishing, may_be_between_crashes, may_crash_again, node_of,
+};
 use super::record::RecordedWorkloads;
 use super::workload::{ReadyCounts, Workload};
 use crate::annotations::repair::needs_repair;
@@ -58,18 +60,20 @@ pub(crate) async fn visit_pods(
 /// crashes does not count.
 pub(crate) async fn ready_on_node(
     context: &Context,
-    node: &str,
+    node: &Node,
     soak: SignedDuration,
     now: Timestamp,
 ) -> Result<ReadyCounts> {
     let mut counts = ReadyCounts::new();
     let count = |workload: Workload, pod: &Pod| {
         let fits = counts.len() < MAX_PER_NODE || counts.contains_key(&workload);
-        if fits && is_available(pod) && !may_be_between_crashes(pod, soak, now) {
+        let is_unstable =
+            may_be_between_crashes(pod, soak, now) || may_crash_again(pod, Some(node), now);
+        if fits && is_available(pod) && !is_unstable {
             *counts.entry(workload).or_default() += 1;
         }
     };
-    visit_pods(context, Scope::Node(node), count).await?;
+    visit_pods(context, Scope::Node(name(node)), count).await?;
     Ok(counts)
 }
 
@@ -145,6 +149,7 @@ pub(crate) async fn count_matching(
     let baseline = Baseline {
         record: &RecordedWorkloads::default(),
         runs: &Runs::default(),
+        nodes: &pass.nodes,
         now: pass.now,
     };
     let mut pods = PodCounts::default();
@@ -182,6 +187,7 @@ async fn count_each(
     let baseline = Baseline {
         record,
         runs,
+        nodes: &pass.nodes,
         now: pass.now,
     };
     let mut counted = Vec::new();

@@ -44,6 +44,7 @@ pub(super) fn unready(name: &str, location: Location) -> MissingReplicas {
     let baseline = Baseline {
         record: &RecordedWorkloads::default(),
         runs: &Runs::default(),
+        nodes: &[].into(),
         now: at(0),
     };
     missing.pods.add(&pod, location, baseline);

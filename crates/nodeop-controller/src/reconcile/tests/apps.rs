@@ -48,6 +48,19 @@ pub(super) fn set_pod_ready(world: &World, name: &str, is_ready: bool) {
     world.patch(&pod_path(name), json!({"status": {"conditions": [ready]}}));
 }
 
+/// Makes a Pod Ready again after a run of this many seconds that has just ended in a crash.
+pub(super) fn restart_after_crash(world: &World, name: &str, seconds: i64) {
+    let start = world.now() - SignedDuration::from_secs(seconds);
+    let ended = json!({"exitCode": 1, "reason": "Error", "startedAt": start,
+        "finishedAt": world.now()});
+    let container = json!({"name": "app", "restartCount": 1, "lastState": {"terminated": ended}});
+    world.patch(
+        &pod_path(name),
+        json!({"status": {"containerStatuses": [container]}}),
+    );
+    set_pod_ready(world, name, true);
+}
+
 /// Sets the PDB of an app. Evictions are denied if it has no Pod to spare.
 pub(super) fn set_pdb(world: &World, app: &str, pdb: Pdb) {
     world.put(&pdb_path(app), pdb.for_app(app));

@@ -522,6 +522,46 @@ mod soak {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn crash_every_half_minute_fails_its_node() {
+        for host in ["a", "b"] {
+            let mut world = second_node_is_next();
+            deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
+            world.reach("b", NodeStep::Verifying).await;
+            add_unready_pod(&world, "ReplicaSet", "web-1", host);
+            pass_verification(&mut world).await;
+            for _ in 0..18 {
+                restart_after_crash(&world, "web-1", 30);
+                run_for(&mut world, 30).await;
+                set_pod_ready(&world, "web-1", false);
+                run_for(&mut world, 10).await;
+            }
+            assert_failed(&world, host, NodeReason::WorkloadsNotReady, "web-1");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_crash_while_database_starts_is_tolerated() {
+        for (run, seconds) in [(2, 30), (30, 90)] {
+            let mut world = broken("ReplicaSet", "web", &["a"]).await;
+            restart_after_crash(&world, "web-0", run);
+            run_for(&mut world, seconds).await;
+            assert_eq!(world.entry("a").phase, NodePhase::Completed, "{run}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_crash_loop_before_drain_is_not_awaited() {
+        let mut world = rolling(&["a"], &json!({}));
+        deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
+        restart_after_crash(&world, "web-0", 30);
+        tokio::time::sleep(std::time::Duration::from_secs(20)).await;
+        world.reach("a", NodeStep::Verifying).await;
+        restart_after_crash(&world, "web-0", 30);
+        pass_verification(&mut world).await;
+        assert_eq!(world.entry("a").phase, NodePhase::Completed);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn late_crash_only_restarts_soak() {
         let mut world = soaking(3600).await;
         world.reconcile_after(3500).await;
