@@ -9,7 +9,7 @@ use super::facts::Facts;
 use super::pdb;
 use super::pod::{RemainingPod, describe_pods, pvc_names};
 use super::rules::{Action, Rule};
-use crate::workloads::pods::{is_available, is_late};
+use crate::workloads::pods::{is_available, is_late, runs_to_completion};
 use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of Pods that the warning about a restart in place names.
@@ -126,7 +126,11 @@ impl PodChoice {
             && let Some(loss) = losses.iter().find(|loss| loss.delays_restart(pod))
         {
             let pdb = pdb::display(loss.pdb);
-            let why = format!("{why}, and it restarts in place when more Pods of {pdb} are Ready");
+            let why = if runs_to_completion(pod) {
+                format!("{why}, and {pdb} keeps it until it has finished")
+            } else {
+                format!("{why}, and it restarts in place when more Pods of {pdb} are Ready")
+            };
             RemainingPod::blocked(pod, why)
         } else {
             RemainingPod::new(pod, why)

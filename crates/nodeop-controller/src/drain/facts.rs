@@ -15,6 +15,7 @@ use super::pod::{ANNOTATION_MIRROR, is_daemon, is_terminal, pvc_names, volumes};
 use crate::observe::capacity::takes_pods;
 use crate::state::observed::{OwnerId, controller, phase};
 use crate::state::placement;
+use crate::workloads::pods::runs_to_completion;
 use crate::workloads::workload::{OWN_DEPLOYMENTS, Workload};
 
 /// Label by which a Deployment of this operator selects its Pods.
@@ -63,15 +64,17 @@ impl<'a> Facts<'a> {
 
     /// Returns the PDBs that have to allow the Pod to be down until its node is back.
     ///
-    /// An operator's PDB always counts. Any other PDB counts if it requires Pods and the Pod
-    /// tolerates the taints of another node. With one tainted control-plane node and one worker,
-    /// for example, no second replica can ever start, so waiting would not help. In a single-node
-    /// cluster, no PDB counts.
+    /// A PDB counts only if waiting for it can help:
+    ///
+    /// - An operator may lift its PDB, unless the cluster has only one node.
+    /// - Any other PDB has to require Pods, and either the Pod will finish, or it tolerates the
+    ///   taints of another node. With one tainted control-plane node and one worker, for example, no
+    ///   second replica can ever start.
     pub(super) fn losses_of(&self, pod: &Pod) -> Vec<&Loss<'_>> {
-        if phase(pod) != Some("Running") || self.target.is_only_node() {
+        if phase(pod) != Some("Running") {
             return Vec::new();
         }
-        let has_peers = pod.spec.as_ref().is_none_or(|spec| {
+        let has_peers = pod.spec.as_ref().is_some_and(|spec| {
             self.target
                 .other_nodes()
                 .any(|node| placement::tolerates_taints(node, spec))
@@ -80,8 +83,11 @@ impl<'a> Facts<'a> {
             .iter()
             .filter(|loss| pdb::selects(loss.pdb, pod))
             .filter(|loss| {
-                pdb::custom_resource(loss.pdb, pod).is_some()
-                    || (has_peers && pdb::requires_pods(loss.pdb))
+                if pdb::custom_resource(loss.pdb, pod).is_some() {
+                    !self.target.is_only_node()
+                } else {
+                    pdb::requires_pods(loss.pdb) && (has_peers || runs_to_completion(pod))
+                }
             })
             .collect()
     }

@@ -8,7 +8,7 @@ use operator_runtime::untrusted;
 
 use super::pdb;
 use crate::state::observed::phase;
-use crate::workloads::pods::is_available;
+use crate::workloads::pods::{is_available, runs_to_completion};
 
 /// A PDB, with the number of its Pods that go down with the node.
 pub(super) struct Loss<'a> {
@@ -40,9 +40,11 @@ impl<'a> Loss<'a> {
     }
 
     /// Returns `true` if waiting can help: the PDB allows the loss when all its Pods are healthy,
-    /// or an operator may lift the PDB. The drain also waits for an unreadable PDB.
+    /// an operator may lift the PDB, or the Pod will finish. The drain also waits for an unreadable
+    /// PDB.
     pub(super) fn may_become_allowed(&self, pod: &Pod) -> bool {
         pdb::custom_resource(self.pdb, pod).is_some()
+            || runs_to_completion(pod)
             || untrusted::unreadable_reason(self.pdb).is_some()
             || pdb::tolerance(self.pdb) >= self.running
     }

@@ -388,6 +388,31 @@ mod pdbs {
         assert!(exists(&world, "web-0"));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn pdb_keeps_immovable_job_until_it_ends() {
+        for (nodes, changes) in [
+            (&["a", "b"][..], pinned()),
+            (&["a", "b"], empty_dir()),
+            (&["a"], json!({})),
+        ] {
+            let mut world = rolling(nodes, &json!({}));
+            let job = with(changes, &json!({"spec": {"restartPolicy": "Never"}}));
+            add_pod(&world, "Job", "backup-0", "a", &job);
+            set_pdb(&world, "backup", Pdb::with_pods(1).requiring(1));
+            run_for(&mut world, 100).await;
+            assert!(
+                message(&world, "a").contains("until it has finished"),
+                "{job}"
+            );
+            assert_eq!(count(&world, "/jobs/"), 0);
+            world.patch(
+                &pod_path("backup-0"),
+                json!({"status": {"phase": "Succeeded"}}),
+            );
+            world.reach("a", NodeStep::Rebooting).await;
+        }
+    }
+
     // An option keeps more Pods on the node than their PDB can spare.
     #[tokio::test(start_paused = true)]
     async fn keeping_too_many_pods_fails_before_cordon() {
