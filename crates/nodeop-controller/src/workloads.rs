@@ -33,6 +33,7 @@ pub(crate) mod pdb_lock;
 pub(crate) mod pods;
 pub(crate) mod read;
 pub(crate) mod record;
+pub(crate) mod recovery;
 pub(crate) mod replacements;
 pub(crate) mod soak;
 #[cfg(test)]

@@ -25,7 +25,8 @@
 //! The exception must end when the damage does. Otherwise a node that was rolled back weeks ago
 //! would ignore the health checks of the next upgrade. It ends when an operation that reboots
 //! succeeds on the node, when an administrator removes the cordon of the failure, or when an
-//! uncordoned node boots another system.
+//! uncordoned node boots another system. The health checks already apply again when the workloads
+//! of a schedulable node are back (`workloads::recovery`).
 
 use api_types::names::ANNOTATION_CORDONED_BY;
 use api_types::nodeop::NodeOpSpec;

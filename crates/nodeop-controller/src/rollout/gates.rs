@@ -22,6 +22,7 @@ use crate::rollout::{status, validate, windows};
 use crate::state::blocker::Blocker;
 use crate::state::entry::{has_preflight, has_started};
 use crate::state::observed::{JobResult, job_result};
+use crate::workloads::recovery::recovered_nodes;
 
 /// Returns the closed gates that follow from the spec and the time, the most important one first.
 /// Records when the next window opens.
@@ -108,7 +109,7 @@ pub(crate) async fn check_gates(
     };
     if let Some(unhealthy) = unhealthy {
         if unhealthy.reason == Reason::HealthCheck && spec.disrupts() {
-            *selection = select_repairs(view);
+            *selection = select_repairs(view, &recovered_nodes(pass).await?);
         } else {
             selection.defer_all(unhealthy.clone());
         }

@@ -519,9 +519,12 @@ pub(crate) fn select(view: &View<'_>) -> Selection {
     select_among(view, |_| true)
 }
 
-/// Selects the next of the nodes that need repair, while health checks hold back all others.
-pub(crate) fn select_repairs(view: &View<'_>) -> Selection {
-    select_among(view, |node| needs_repair(&view.node_op.spec, node))
+/// Selects the next of the nodes that need repair, while health checks hold back all others and
+/// the `recovered` nodes, whose workloads are back.
+pub(crate) fn select_repairs(view: &View<'_>, recovered: &BTreeSet<String>) -> Selection {
+    select_among(view, |node| {
+        needs_repair(&view.node_op.spec, node) && !recovered.contains(&node.name_any())
+    })
 }
 
 fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selection {

@@ -15,7 +15,6 @@ use crate::annotations::claims::{
     self, Cordon, RecordChange, Scheduling, Verification, claimed_by,
 };
 use crate::annotations::marks;
-use crate::annotations::repair::needs_repair;
 use crate::drain::{self, Drain, DrainPlan, Waves};
 use crate::health::Health;
 use crate::node::control_plane;
@@ -31,7 +30,7 @@ use crate::state::{stall, timeouts};
 use crate::workloads::before_command::DrainState;
 use crate::workloads::claim::{self, Ending};
 use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::{pdb_lock, replacements};
+use crate::workloads::{pdb_lock, recovery, replacements};
 
 /// Maximum number of precondition checks in one call. A claim is followed by another check, and may
 /// hit a conflict.
@@ -299,11 +298,10 @@ async fn claim_first(
     let context = pass.context;
     let spec = &pass.node_op.spec;
     let name = node.name_any();
-    let checks = if needs_repair(spec, node) {
-        &[]
-    } else {
-        spec.rollout.health_checks.as_slice()
-    };
+    let mut checks = spec.rollout.health_checks.as_slice();
+    if !checks.is_empty() && recovery::skips_health_checks(pass, node).await? {
+        checks = &[];
+    }
     match context.health.result(&context.requests, checks).await {
         Health::Passed => {}
         // The node keeps its slot. Its drain has not started, so this time does not count against

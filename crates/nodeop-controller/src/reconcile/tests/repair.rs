@@ -135,6 +135,24 @@ async fn rolled_back_node_waits_for_health_checks() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn recovered_node_waits_for_health_checks() {
+    for has_recovered in [true, false] {
+        let mut world = draining_upgrade(&["a", "b"], &json!({}));
+        deploy(&world, "DaemonSet", "agent", &["a"], &json!({}));
+        world.reach("a", NodeStep::Verifying).await;
+        set_pod_ready(&world, "agent-0", false);
+        pass_verification(&mut world).await;
+        delete_operation(&world);
+        for _ in 0..2 {
+            world.reconcile().await.unwrap();
+        }
+        assert!(mark(&world, "a", ANNOTATION_FAILED_SYSTEM).is_string());
+        set_pod_ready(&world, "agent-0", has_recovered);
+        assert_eq!(skips_health_check(&mut world).await, !has_recovered);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn power_cycled_node_skips_health_checks() {
     let mut world = failed_without_cordon().await;
     world.boot("a", "boot-3");
