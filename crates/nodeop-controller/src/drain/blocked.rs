@@ -24,6 +24,23 @@ const REACTION_TIME: SignedDuration = SignedDuration::from_secs(10);
 const MIN_START_TIME: SignedDuration = SignedDuration::from_mins(10);
 
 impl DrainPlan {
+    /// Returns the next step if a PDB keeps the only Pod of a workload, such as a single instance of
+    /// CloudNativePG. Its operator has no other Pod to hand over to, however long the drain waits.
+    pub(super) fn advice_for_single_pod(&self) -> Option<String> {
+        self.choice.evict.iter().find_map(|(pod, _)| {
+            let workload = Workload::for_long_running_pod(pod)?;
+            let [pdb] = pdb::covering(&self.pdbs, pod)[..] else {
+                return None;
+            };
+            // Each Pod of Longhorn or Rook has its own owner, but is not meant to have a twin.
+            let is_alone = self.single_replicas.contains(&workload)
+                && pdb::never_allows_eviction(pdb)
+                && pdb::expected(pdb) == 1
+                && !pdb::may_await_detach(&self.pdbs, pod);
+            is_alone.then(|| format!("Give {workload} a second Ready Pod, or turn off its PDB."))
+        })
+    }
+
     /// Returns `true` if a drain that cannot evict any Pod now is likely to continue by itself.
     /// `delayed` are the Pods whose evictions the drain itself is holding back.
     pub(super) async fn is_about_to_advance(

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::agent::StepResult;
 use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Pod;
@@ -18,6 +19,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, 
 use kube::ResourceExt as _;
 use operator_runtime::api::{ApiError, ErrorKind, Result};
 use operator_runtime::names::truncate;
+use operator_runtime::text::one_line;
 use operator_runtime::webhook;
 use tokio::time::Instant;
 
@@ -27,7 +29,7 @@ use super::pod::{RemainingPod, describe_pods};
 use super::rules::{Action, Rule};
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::entry::StepOutcome;
+use crate::state::entry::{MAX_MESSAGE_BYTES, StepOutcome};
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 use crate::workloads::before_command::DrainState;
@@ -97,6 +99,8 @@ pub(crate) struct Drain {
     /// `true` if nothing suggests that the remaining Pods will be allowed to leave. A healthy drain
     /// also waits, for a replacement or an operator.
     pub is_blocked: bool,
+    /// What to do about a blocked drain, if waiting longer cannot help.
+    pub next_step: Option<String>,
 }
 
 impl Drain {
@@ -107,8 +111,13 @@ impl Drain {
         } else {
             WaitReason::Draining
         };
-        let message = format!("The drain waits for {}.", describe_pods(&self.left));
-        StepOutcome::Wait(reason, message)
+        // A webhook's denial must not be able to add a line with its own next step.
+        let pods = one_line(&describe_pods(&self.left), MAX_MESSAGE_BYTES);
+        let message = StepResult {
+            next_step: self.next_step.clone(),
+            ..StepResult::plain(format!("The drain waits for {pods}."))
+        };
+        StepOutcome::Wait(reason, message.to_string())
     }
 }
 
@@ -194,6 +203,7 @@ impl DrainPlan {
             left,
             state,
             is_blocked,
+            next_step: is_blocked.then(|| self.advice_for_single_pod()).flatten(),
         })
     }
 

@@ -123,6 +123,11 @@ fn counter(pdb: &PodDisruptionBudget, field: fn(&Status) -> Option<i32>) -> usiz
     usize::try_from(value.unwrap_or_default()).unwrap_or_default()
 }
 
+/// Returns how many Pods the PDB covers when none is missing.
+pub(super) fn expected(pdb: &PodDisruptionBudget) -> usize {
+    counter(pdb, |status| status.expected_pods)
+}
+
 /// Returns how many Pods the PDB allows to be disrupted now.
 pub(crate) fn allowed_now(pdb: &PodDisruptionBudget) -> usize {
     counter(pdb, |status| status.disruptions_allowed)
@@ -131,13 +136,13 @@ pub(crate) fn allowed_now(pdb: &PodDisruptionBudget) -> usize {
 /// Returns how many Pods the PDB allows to be disrupted when all are healthy.
 pub(crate) fn tolerance(pdb: &PodDisruptionBudget) -> usize {
     let desired = counter(pdb, |status| status.desired_healthy);
-    counter(pdb, |status| status.expected_pods).saturating_sub(desired)
+    expected(pdb).saturating_sub(desired)
 }
 
 /// Returns how many of the Pods that the PDB expects are missing or not Ready.
 pub(crate) fn unhealthy(pdb: &PodDisruptionBudget) -> usize {
     let healthy = counter(pdb, |status| status.current_healthy);
-    counter(pdb, |status| status.expected_pods).saturating_sub(healthy)
+    expected(pdb).saturating_sub(healthy)
 }
 
 /// Returns `true` if finished Pods may have inflated the PDB's `status.expectedPods`. If
@@ -157,7 +162,7 @@ pub(crate) fn requires_pods(pdb: &PodDisruptionBudget) -> bool {
 }
 
 /// Returns `true` if the PDB requires all its expected Pods to be healthy.
-fn never_allows_eviction(pdb: &PodDisruptionBudget) -> bool {
+pub(super) fn never_allows_eviction(pdb: &PodDisruptionBudget) -> bool {
     let status = pdb.status.as_ref();
     status.is_some_and(|status| {
         let is_current = status.observed_generation >= pdb.metadata.generation;

@@ -22,6 +22,8 @@ pub(crate) struct DrainPlan {
     pub(super) options: DrainOptions,
     /// The PodDisruptionBudgets that select a Pod of the node.
     pub(super) pdbs: Vec<PodDisruptionBudget>,
+    /// The workloads that had one Ready Pod in the whole cluster before the drain.
+    pub(super) single_replicas: BTreeSet<Workload>,
     /// Keeps the memory for the Pods and PDBs reserved until the plan is dropped.
     _reservation: Reservation,
 }
@@ -58,6 +60,11 @@ pub(crate) async fn plan(
         choice: choose(pods, &facts),
         options,
         pdbs: constraints.pdbs,
+        single_replicas: record
+            .ready
+            .into_iter()
+            .filter_map(|(workload, ready)| (ready == 1).then_some(workload))
+            .collect(),
         _reservation: reservation,
     }))
 }

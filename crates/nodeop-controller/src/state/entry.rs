@@ -130,6 +130,13 @@ fn phase(step: NodeStep) -> NodePhase {
 pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
     let (reason, message) = match outcome {
         StepOutcome::InProgress => (None, activity(entry).to_owned()),
+        StepOutcome::Wait(WaitReason::DrainBlocked, cause) => {
+            let StepResult {
+                text, next_step, ..
+            } = StepResult::from(cause.as_str());
+            let message = sentences([text.as_str(), &next_step.unwrap_or_default()]);
+            (Some(NodeReason::DrainBlocked), message)
+        }
         StepOutcome::Wait(reason, cause) => {
             let next_step = reason.next_step().unwrap_or_default();
             (Some(reason.into()), sentences([&cause, next_step]))

@@ -31,7 +31,11 @@ pub(super) async fn awaiting_reboot(
     }
     match satisfy_preconditions(pass, &name, entry, Action::Reboot).await? {
         Preparation::Done(_) => {}
-        Preparation::Evicting(_, drain) => return Ok(drain.outcome()),
+        // After the command, the advice that matters is not to reboot the node.
+        Preparation::Evicting(_, mut drain) => {
+            drain.next_step = None;
+            return Ok(drain.outcome());
+        }
         Preparation::Pending(outcome) => return Ok(outcome),
     }
     if entry.boot_id.is_none() {

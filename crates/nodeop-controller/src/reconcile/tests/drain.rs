@@ -274,6 +274,38 @@ mod operators {
         assert_eq!(reason(&world, "a"), "DrainBlocked");
     }
 
+    // The primary of two instances and Longhorn's Pod have the same PDB, but get no such advice.
+    #[tokio::test(start_paused = true)]
+    async fn single_instance_is_told_to_add_another() {
+        let pvc = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data"}});
+        for (volumes, has_standby, expected) in [
+            (json!([pvc]), false, true),
+            (json!([pvc]), true, false),
+            (json!([]), false, false),
+        ] {
+            let mut world = rolling(&["a", "b"], &json!({}));
+            deploy_managed(&world, "db", "a");
+            world.patch(&pod_path("db-0"), json!({"spec": {"volumes": volumes}}));
+            if has_standby {
+                let standby = json!({"metadata": {"name": "db-1", "labels": {"app": "standby"}},
+                    "spec": {"nodeName": "b"}});
+                world.put(
+                    &pod_path("db-1"),
+                    with(world.get(&pod_path("db-0")), &standby),
+                );
+            }
+            run_for(&mut world, 150).await;
+            for (seconds, wait) in [(0, "DrainBlocked"), (3600, "DrainTimedOut")] {
+                world.reconcile_after(seconds).await;
+                assert_eq!(reason(&world, "a"), wait);
+                let message = message(&world, "a");
+                let advice =
+                    ". Give InstanceManager shop/db a second Ready Pod, or turn off its PDB.";
+                assert_eq!(message.ends_with(advice), expected, "{message}");
+            }
+        }
+    }
+
     // These operators do not wait for the Pod's volume, so the message does not name the Pod.
     #[tokio::test(start_paused = true)]
     async fn pinned_pod_keeps_volume_beside_kafka_or_ceph() {
