@@ -17,7 +17,8 @@ use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
 use crate::annotations::claims::{self, Cordon, Owner, RecordChange, claimed_by};
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::observed::is_control_plane;
+use crate::state::entry::is_finished;
+use crate::state::observed::{is_control_plane, name};
 use crate::state::timeouts::min_ready;
 
 /// Maximum number of addons that a control-plane node adds to its record.
@@ -38,7 +39,7 @@ pub(crate) async fn record(
         let others: Vec<RecordedWorkloads> = pass
             .nodes
             .values()
-            .filter(|other| claimed_by(other).is_some())
+            .filter(|other| is_in_progress(pass, other))
             .map(|other| RecordedWorkloads::from_node(other))
             .collect();
         // If an earlier drain is waiting for an unready Pod, do not record that Pod as already
@@ -58,6 +59,14 @@ pub(crate) async fn record(
     }
     record.inherit(earlier);
     Ok(record.bounded())
+}
+
+/// Returns `true` if an operation is working on the node. The cache may still show the claim of the
+/// node that has just completed. Its counts would then pass from each node to the next, even for a
+/// workload that has scaled down since.
+fn is_in_progress(pass: &ReconcileContext<'_>, node: &Node) -> bool {
+    let has_result = pass.recorded_entry(name(node)).is_some_and(is_finished);
+    claimed_by(node).is_some_and(|claimant| claimant != pass.owner || !has_result)
 }
 
 /// Returns `true` if the node waits for the addons wherever their Pods run. The first control-plane

@@ -45,6 +45,21 @@ mod last_ready_pod {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn record_of_completed_node_expects_no_replacement() {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        deploy(&world, "KafkaConnect", "connect", &["b"], &json!({}));
+        world.reach("a", NodeStep::Verifying).await;
+        world.put(&node_path("c"), json!(*node("c", &json!({}))));
+        set_entry(&world, NODE_OP, "c", &json!({"phase": "Completed"}));
+        let stale = json!({ANNOTATION_CLAIMED_BY: OWN,
+            RECORD: r#"{"ready":{"KafkaConnect shop/connect":2}}"#});
+        annotate(&world, "c", &stale);
+        pass_verification(&mut world).await;
+        settle(&mut world).await;
+        assert!(!exists(&world, "connect-0"));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn spared_by_drain_without_reboot() {
         let fields = json!({"excludeNodes": ["b"], "verify": {"command": ["true"]}});
         let mut world = World::new(&with(drain(), &fields), &["a", "b"]);
