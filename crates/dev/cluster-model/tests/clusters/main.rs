@@ -7,6 +7,7 @@ mod controllers;
 #[path = "../guarantees/environment.rs"]
 mod environment;
 mod figures;
+mod tolerance;
 
 use std::collections::BTreeMap;
 
@@ -23,9 +24,6 @@ const REGRESSIONS: &str = include_str!("clusters.txt");
 /// Number of generated clusters, unless `MODEL_CLUSTERS` sets it.
 const SAMPLE: u64 = 40;
 const KNOWN_VIOLATIONS: &str = include_str!("known-violations.txt");
-/// Of 1,000 new seeds, this many may have a finding that is due to unlucky timing. See
-/// `docs/decisions/cluster-model.md`.
-const COINCIDENCES_PER_1000: usize = 7;
 
 struct Case {
     name: String,
@@ -112,12 +110,13 @@ fn failures<'a>(
             Expected::Rare => new_seed_findings.push(coincidences),
         }
     }
-    let tolerated = (new_seed_findings.len() * COINCIDENCES_PER_1000).div_ceil(1000);
+    let seeds = new_seed_findings.len().try_into().unwrap();
+    let tolerated = tolerance::MEASURED.tolerance(seeds) as usize;
     let affected = new_seed_findings
         .iter()
         .filter(|findings| !findings.is_empty())
         .count();
-    println!("{affected} new seeds may have met a coincidence, and {tolerated} are tolerated.");
+    println!("{affected} of {seeds} new seeds may have met a coincidence, and {tolerated} are tolerated.");
     for found in new_seed_findings.into_iter().flatten() {
         println!("[{}] {}", found.class, found.cluster);
         failures.extend((affected > tolerated).then_some(found));
