@@ -440,6 +440,10 @@ fn final_summary(
             total if !selection.protected.is_empty() => format_node_count(counts.completed, total),
             0 => "0 nodes".to_owned(),
             1 => "1 node".to_owned(),
+            // The NodeOp of an upgrade excludes the nodes that an earlier attempt has completed.
+            total if upgrade_name(node_op).is_some() && !node_op.spec.exclude_nodes.is_empty() => {
+                format!("The remaining {total} nodes")
+            }
             total => format!("All {total} nodes"),
         };
         let why = why_all_were_skipped(entries, counts)

@@ -270,3 +270,12 @@ async fn unexamined_node_appears_in_preview_and_result() {
     assert_eq!(status.phase, Some(Phase::Completed));
     assert!(status.message.unwrap().contains(note));
 }
+
+#[tokio::test(start_paused = true)]
+async fn retry_does_not_call_its_nodes_all_nodes() {
+    let mut world = draining_upgrade(&["a", "b", "c"], &json!({"excludeNodes": ["a"]}));
+    for node in ["b", "c"] {
+        complete(&mut world, node).await;
+    }
+    assert_progressing(&world, Reason::Completed, "The remaining 2 nodes completed");
+}
