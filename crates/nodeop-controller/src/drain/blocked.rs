@@ -24,8 +24,9 @@ const REACTION_TIME: SignedDuration = SignedDuration::from_secs(10);
 const MIN_START_TIME: SignedDuration = SignedDuration::from_mins(10);
 
 impl DrainPlan {
-    /// Returns the next step if a PDB keeps the only Pod of a workload, such as a single instance of
-    /// CloudNativePG. Its operator has no other Pod to hand over to, however long the drain waits.
+    /// Returns the next step if a PDB keeps the only Pod of a workload, such as a single instance
+    /// of CloudNativePG. Its operator has no other Pod to hand over to, however long the drain
+    /// waits.
     pub(super) fn advice_for_single_pod(&self) -> Option<String> {
         self.choice.evict.iter().find_map(|(pod, _)| {
             let workload = Workload::for_long_running_pod(pod)?;

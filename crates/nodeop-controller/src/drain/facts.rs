@@ -68,8 +68,8 @@ impl<'a> Facts<'a> {
     ///
     /// - An operator may lift its PDB, unless the cluster has only one node.
     /// - Any other PDB has to require Pods, and either the Pod will finish, or it tolerates the
-    ///   taints of another node. With one tainted control-plane node and one worker, for example, no
-    ///   second replica can ever start.
+    ///   taints of another node. With one tainted control-plane node and one worker, for example,
+    ///   no second replica can ever start.
     pub(super) fn losses_of(&self, pod: &Pod) -> Vec<&Loss<'_>> {
         if phase(pod) != Some("Running") {
             return Vec::new();

@@ -48,8 +48,8 @@ pub(super) enum Rule {
     KeptByOption,
     /// Not pinned, but its eviction can never be allowed: it has several PDBs, or one that requires
     /// all its Pods, as `minAvailable: 1` does with one replica. That one PDB does not count if it
-    /// is an operator's, covers only some Pods of the workload, or keeps a Job until its end. Several
-    /// PDBs also count for a pinned Pod if one of them is an operator's.
+    /// is an operator's, covers only some Pods of the workload, or keeps a Job until its end.
+    /// Several PDBs also count for a pinned Pod if one of them is an operator's.
     AlwaysDenied,
     /// Not pinned and without a PDB, and the last Ready Pod of a workload that had several.
     LastReady,

@@ -560,8 +560,9 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
         ..Selection::default()
     };
     // While a repair drains, only other repairs start. Another drain could take the capacity or the
-    // PDB that the repair needs, and then wait for that repair. The same holds while a repair awaits
-    // its fallback, because a retry would otherwise take the image that has failed to the next node.
+    // PDB that the repair needs, and then wait for that repair. The same holds while a repair
+    // awaits its fallback, because a retry would otherwise take the image that has failed to the
+    // next node.
     let mut is_repair_draining = selected.iter().any(|(name, node)| {
         needs_repair(spec, node)
             && view.entries.get(*name).is_some_and(|entry| {

@@ -38,8 +38,8 @@
 //! - A change of the step clears the timers only if the node leaves its group of steps, so a loop
 //!   within a group still times out; see [`first_step_of_loop`].
 //! - Otherwise, only [`restart_preflight`], [`restart_drain`] and [`restart_soak`] reset single
-//!   timers, and `start_over` in `node::steps::disruption` clears all timers of a node that gives up
-//!   its drain. A caller must make sure that something else still bounds the wait.
+//!   timers, and `start_over` in `node::steps::disruption` clears all timers of a node that gives
+//!   up its drain. A caller must make sure that something else still bounds the wait.
 //! - The two waits for workloads are state machines that own their timers, and store them with
 //!   [`Timeouts::set_elapsed`]. See `workloads::timer`.
 

@@ -5,9 +5,9 @@
 //! are evicted from the second node are the first real test, and they run while the second node is
 //! still unchanged. If they do not start, the *first* node fails, and the second one is released.
 //!
-//! The drain must not spoil this test. A replacement may need a Pod that fits only the drained node,
-//! such as the primary of a database on a local volume. So the drain evicts such pinned Pods in a
-//! second wave, which this wait holds back until the replacements are Ready.
+//! The drain must not spoil this test. A replacement may need a Pod that fits only the drained
+//! node, such as the primary of a database on a local volume. So the drain evicts such pinned Pods
+//! in a second wave, which this wait holds back until the replacements are Ready.
 //!
 //! For example, `a` is upgraded. `b` has the Pod of `web`, and the pinned `db-0`, which `web` needs
 //! in order to start. The timeout is 600 s:
@@ -26,9 +26,9 @@
 //!
 //! The first wave may be held up. A PodDisruptionBudget (PDB) may be waiting for a replacement, or
 //! the drain may depend on an operator or an admission webhook that it has evicted. The wait then
-//! takes the same course, but ends in `Watching` instead of `Passed`. That phase releases the second
-//! wave too, because Longhorn's PDB waits for the volumes of pinned Pods. It keeps counting, less
-//! and less often, and the wait starts over when another Pod leaves.
+//! takes the same course, but ends in `Watching` instead of `Passed`. That phase releases the
+//! second wave too, because Longhorn's PDB waits for the volumes of pinned Pods. It keeps counting,
+//! less and less often, and the wait starts over when another Pod leaves.
 //!
 //! ```text
 //! Evicting ──▶ Scheduling ──▶ Starting ──▶ Passed

@@ -106,8 +106,8 @@ pub(crate) struct PodCounts {
 }
 
 /// Ranks the Ready Pods of a workload, and the highest one is its survivor: a Pod whose node is not
-/// being drained, and otherwise the newest. All drains choose the same Pod, so two concurrent drains
-/// never rely on each other's Pod.
+/// being drained, and otherwise the newest. All drains choose the same Pod, so two concurrent
+/// drains never rely on each other's Pod.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReadyPod {
     is_safe_from_drains: bool,

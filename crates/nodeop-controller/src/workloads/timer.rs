@@ -1,7 +1,8 @@
 //! The timer of a wait for workloads, as a value that its state machine owns. Pure.
 //!
 //! `state::timeouts` advances the timer in the status for as long as the node has the reason
-//! `WorkloadsNotReady`, and knows which time counts. Only the state machine sets it back or forward.
+//! `WorkloadsNotReady`, and knows which time counts. Only the state machine sets it back or
+//! forward.
 //!
 //! # Progress
 //!
@@ -13,7 +14,8 @@
 //! A wait counts all workloads only when the awaited one is back, and at its timeout. So it learns
 //! of progress late, and takes the time from the Pod that became Ready last. If the last of three
 //! Pods became Ready at 450 s, the count at 600 s sets the timer back to 150 s. That time comes
-//! from a node's clock. If the clock is wrong by more than the timeout, the progress does not count.
+//! from a node's clock. If the clock is wrong by more than the timeout, the progress does not
+//! count.
 
 use api_types::nodeop::NodeStatus;
 use k8s_openapi::jiff::Timestamp;
@@ -54,8 +56,8 @@ impl WaitTimer {
         self.elapsed_seconds = 0;
     }
 
-    /// Sets the timer back to the last progress, if the counts show any. `most_ready` is the highest
-    /// number of Ready Pods so far, and is updated.
+    /// Sets the timer back to the last progress, if the counts show any. `most_ready` is the
+    /// highest number of Ready Pods so far, and is updated.
     pub(super) fn credit_progress(&mut self, most_ready: &mut u32, counts: &WorkloadCounts) {
         if counts.ready > *most_ready {
             *most_ready = counts.ready;

@@ -325,11 +325,7 @@ impl Spread {
 
     /// Checks, after the upgrade has stopped, that the nodes with broken Pods have failed, and that
     /// no node has failed that was not rebooted.
-    fn check_failed_nodes(
-        &mut self,
-        world: &mut World,
-        good_image_completes: bool,
-    ) {
+    fn check_failed_nodes(&mut self, world: &mut World, good_image_completes: bool) {
         let failed = world.failed_nodes();
         let stopped_at = self.last_failure.unwrap_or(world.now);
         for ((app, host), since) in &self.damage.hosts {

@@ -116,7 +116,9 @@ fn failures<'a>(
         .iter()
         .filter(|findings| !findings.is_empty())
         .count();
-    println!("{affected} of {seeds} new seeds may have met a coincidence, and {tolerated} are tolerated.");
+    println!(
+        "{affected} of {seeds} new seeds may have met a coincidence, and {tolerated} are tolerated."
+    );
     for found in new_seed_findings.into_iter().flatten() {
         println!("[{}] {}", found.class, found.cluster);
         failures.extend((affected > tolerated).then_some(found));

@@ -20,7 +20,8 @@ pub(crate) const MEASURED: Rate = Rate {
 };
 
 /// The share of runs that may fail by chance. It is small because the rate itself is only an
-/// estimate: if the true rate is a quarter higher, a nightly run still fails once in 25 times or less.
+/// estimate: if the true rate is a quarter higher, a nightly run still fails once in 25 times or
+/// less.
 const FALSE_ALARMS: f64 = 0.001;
 
 impl Rate {

@@ -460,7 +460,8 @@ async fn ten_replacements_need_20_requests_per_minute() {
     assert!(requests <= 5 * 20, "{requests}");
 }
 
-/// Returns a cluster in which the client of a pinned primary on `b` is starting on the upgraded `a`.
+/// Returns a cluster in which the client of a pinned primary on `b` is starting on the upgraded
+/// `a`.
 async fn client_of_primary() -> World {
     failing_replacement(&json!({}), |world| {
         deploy(world, "StatefulSet", "db", &["b", "c"], &pinned());
