@@ -132,12 +132,16 @@ jobs:
     timeout-minutes: 120
     permissions:
       contents: read
+    strategy:
+      fail-fast: false
+      matrix:
+        test: [good_image_completes, unattended]
     steps:
     - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       with:
         persist-credentials: false
     - uses: ./.github/actions/setup
-    - run: cargo model --locked --test clusters -- --nocapture
+    - run: cargo model --locked --test clusters ${{ matrix.test }} -- --nocapture
       env:
         MODEL_CLUSTERS: 2000
         MODEL_SEED: ${{ github.run_number }}000000

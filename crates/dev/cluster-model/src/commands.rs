@@ -1,12 +1,15 @@
 //! What the commands in the operator's Pods do to a machine, and how they exit. This is the model's
 //! only knowledge of the node agent and of the upgrade.
 
-use api_types::names::{AGENT_CONTAINER, ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT, ENV_NODE_IS_NEW};
+use api_types::names::{
+    AGENT_CONTAINER, ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT, ENV_NODE_IS_NEW,
+    ENV_NODE_RUNS_FAILED_SYSTEM, ENV_VERIFY_TIMEOUT_SECONDS,
+};
 use serde_json::Value;
 
 use crate::setting::Setting;
 use crate::state::faults::Fault;
-use crate::state::machine::System;
+use crate::state::machine::{LastUpgrade, System, Watchdog};
 use crate::state::pod::{Exit, Purpose};
 use crate::store::{Kind, Object, items, text};
 use crate::time::{START, Seconds};
@@ -38,6 +41,13 @@ pub(crate) fn upgrade_options(command: &Value) -> Option<Value> {
         .iter()
         .find_map(|argument| text(argument).strip_prefix("--options="))
         .map(|options| options.parse().unwrap())
+}
+
+/// Returns the request whose image this command undoes, if it is a step of an automatic rollback.
+pub(crate) fn rollback_request(command: &Value) -> Option<&str> {
+    items(command)
+        .iter()
+        .find_map(|argument| text(argument).strip_prefix("--installed-for="))
 }
 
 /// Returns `true` if these options make the node agent write the recovery system.
@@ -119,14 +129,22 @@ impl World {
                 };
                 match purpose {
                     Purpose::Preflight => self.run_preflight(pod, &node, &image, options),
-                    Purpose::Command => self.run_apply(&operation, &node, image, options),
+                    Purpose::Command => self.run_apply(pod, &operation, &node, image, options),
                     _ => self.run_verify(&node, &image),
                 }
             }
-            None => Exit::new(0, ""),
+            None => match rollback_request(&container["command"]) {
+                Some(request) => self.run_rollback(purpose, &operation, &node, request),
+                None => Exit::new(0, ""),
+            },
         };
-        let can_verify = options.is_some() || !self.history.operations[&operation].is_upgrade();
+        let record = &self.history.operations[&operation];
+        let can_verify = options.is_some() || !record.is_upgrade();
         match purpose {
+            Purpose::Verify if record.is_rollback && exit.code == 0 => {
+                self.history.work(&operation, &node).is_verified = true;
+                self.permit_uncordon(&node);
+            }
             Purpose::Command if exit.code == 0 => self.note_command_success(&operation, &node),
             Purpose::Verify if can_verify => {
                 self.note_verification(&operation, &node, exit.code == 0);
@@ -168,12 +186,38 @@ impl World {
     }
 
     /// Simulates `node-agent upgrade apply`.
-    fn run_apply(&mut self, operation: &str, node: &str, image: System, options: &Value) -> Exit {
+    fn run_apply(
+        &mut self,
+        pod: &Object,
+        operation: &str,
+        node: &str,
+        image: System,
+        options: &Value,
+    ) -> Exit {
         if !writes_recovery(options) {
             self.check_image_write(operation, node, &image.image);
+            let verify_timeout: Seconds = variable(pod, ENV_VERIFY_TIMEOUT_SECONDS)
+                .map_or(0, |seconds| seconds.parse().unwrap());
             let machine = self.machine(node);
             machine.passive = machine.booted.clone();
             machine.active = image;
+            machine.stays_passive = false;
+            machine.last_upgrade = Some(LastUpgrade {
+                request: text(&options["requestId"]).to_owned(),
+                has_previous_failed: !machine.runs_passive
+                    && variable(pod, ENV_NODE_RUNS_FAILED_SYSTEM).is_some(),
+            });
+            machine.watchdog = options["fallbackAfterSeconds"]
+                .as_u64()
+                .map(|seconds| Watchdog {
+                    armed_in: machine.boot,
+                    join_seconds: seconds,
+                    verify_seconds: seconds.max(verify_timeout + 120),
+                    watch: None,
+                });
+            if let Some(watchdog) = &machine.watchdog {
+                return Exit::new(0, format!("WatchdogArmed {}s", watchdog.verify_seconds));
+            }
         } else if options["stage"] == "Recovery" || self.machines[node].is_up_to_date(&image) {
             self.check_recovery_write(operation, node, &image.image);
             self.machine(node).recovery = image;
@@ -187,15 +231,46 @@ impl World {
     fn run_verify(&self, node: &str, image: &System) -> Exit {
         let booted = &self.machines[node].booted;
         let version = booted.version();
-        if !booted.is_same(image) {
+        if self.machines[node].runs_passive && !booted.is_same(image) {
+            Exit::new(1, format!("FellBack {version}; the node is back"))
+        } else if !booted.is_same(image) {
             Exit::new(1, format!("WrongVersion {version}; not the target"))
         } else if self.suffers_from(node, Setting::ImageFailsVerification) {
             Exit::new(
                 1,
                 format!("NoNetwork {version}; the gateway does not answer"),
             )
+        } else if self.suffers_from(node, Setting::ImageLacksControllerManager) {
+            Exit::new(1, format!("MissingComponent {version}; it does not listen"))
         } else {
             Exit::new(0, format!("Upgraded {version}"))
+        }
+    }
+
+    /// Simulates a step of `node-agent rollback --installed-for`.
+    fn run_rollback(&mut self, step: Purpose, operation: &str, node: &str, request: &str) -> Exit {
+        let machine = &self.machines[node];
+        let rejection = match &machine.last_upgrade {
+            Some(last) if last.request == request => last
+                .has_previous_failed
+                .then_some("The previous image has failed on this node too."),
+            _ => Some("The node's last upgrade was not this one."),
+        };
+        match (step, rejection) {
+            (Purpose::Preflight, Some(why)) => Exit::new(0, format!("NotRolledBack; {why}")),
+            (Purpose::Preflight, None) if machine.runs_passive && machine.stays_passive => {
+                Exit::new(0, "UpToDate; the node runs its previous image already")
+            }
+            (Purpose::Command, Some(why)) => Exit::new(1, why),
+            (Purpose::Command, None) => {
+                self.check_rollback_write(operation, node);
+                self.machine(node).select_passive();
+                Exit::new(0, "")
+            }
+            (Purpose::Verify, _) if !machine.runs_passive => {
+                Exit::new(1, "The node did not boot its previous image.")
+            }
+            _ => Exit::new(0, ""),
         }
     }
 

@@ -15,6 +15,7 @@ mod known_limit;
 mod limit;
 mod reference;
 mod shrink;
+mod unattended;
 mod upgrade;
 
 use std::fmt;
@@ -23,6 +24,7 @@ pub use self::bad_image::{BadImage, DefectKind};
 pub use self::cluster::Cluster;
 use self::known_limit::KnownLimit;
 pub use self::reference::Verdict;
+pub use self::unattended::{Morning, Release, Rollback, unattended};
 use crate::run::Controllers;
 use crate::script::FIRST_OPERATION;
 use crate::time::Seconds;

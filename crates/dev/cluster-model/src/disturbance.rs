@@ -13,6 +13,8 @@ pub(crate) const SHORT_OUTAGE: Seconds = 45;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Moment {
     Step(NodeStep),
+    /// A step of the node in the NodeOp that rolls it back.
+    Rollback(NodeStep),
     /// The node's command has failed. A scenario that uses this moment makes it fail.
     Failed,
     /// The node has succeeded.
@@ -30,6 +32,8 @@ pub(crate) enum Disturbance {
     Cordon,
     /// The annotation `do-not-disrupt` is set for a while.
     Protect,
+    /// The annotation `pending-verification` is removed.
+    KeepImage,
     /// The node loses the label by which the operation selected it.
     Relabel,
 
@@ -108,6 +112,8 @@ pub(crate) enum Disturbance {
     StopOnFailure,
     /// `uncordonOnFailure` is set.
     UncordonOnFailure,
+    /// `rollbackOnFailure` is set.
+    SetRollback,
     /// The upgrade gets a newer image.
     ChangeImage,
     /// The upgrade gets the image that the nodes started with, and allows the downgrade.
@@ -136,6 +142,8 @@ pub(crate) enum Disturbance {
     SecondOperation,
     /// An upgrade to a newer image selects the same nodes.
     LaterUpgrade,
+    /// Another operation reboots the peer.
+    RebootPeer,
     /// A plain command selects the same nodes.
     SecondCommand,
 
@@ -219,6 +227,8 @@ impl Disturbance {
     pub(crate) fn can_happen_at(self, moment: Moment) -> bool {
         use NodeStep::{Rebooting, Soaking, Verifying};
         match (self, moment) {
+            // The CRD rejects the shorter reboot timeout beside the watchdog.
+            (_, Moment::Rollback(_)) => !matches!(self, Self::ShortenTimeouts | Self::SetRollback),
             (Self::Restore | Self::Recreate, _) => {
                 matches!(moment, Moment::Failed | Moment::Finished)
             }

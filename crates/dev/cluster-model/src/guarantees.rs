@@ -17,6 +17,7 @@ mod one_image;
 mod progress;
 mod quorum;
 mod requests;
+mod rollbacks;
 mod true_success;
 mod upgrade_limits;
 mod workloads;
@@ -28,7 +29,7 @@ use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODE, LABEL_NODEOPUPGRAD
 use serde_json::Value;
 
 pub(crate) use self::requests::RESTORED;
-use crate::commands::{upgrade_options, writes_recovery};
+use crate::commands::{rollback_request, upgrade_options, writes_recovery};
 use crate::jobs;
 use crate::machines::{claimant, is_cordoned, is_ready};
 use crate::server::WATCH_LAG;
@@ -227,9 +228,12 @@ impl World {
             self.history
                 .transitions
                 .extend(Transition::between(old, entry));
+            let is_rollback = self.history.operations[uid].is_rollback;
             if !has_slot(old) && has_slot(entry) {
                 self.check_start(uid, node);
-                self.check_upgrade_start(uid, node);
+                if !is_rollback {
+                    self.check_upgrade_start(uid, node);
+                }
                 self.check_new_node(uid, node);
                 self.check_start_after_lost_member(uid, node);
             }
@@ -238,7 +242,8 @@ impl World {
             if !is_terminal(entry) {
                 continue;
             }
-            if is_first && !has_failed(entry) && self.history.operations[uid].is_upgrade() {
+            let is_upgrade = self.history.operations[uid].is_upgrade() && !is_rollback;
+            if is_first && !has_failed(entry) && is_upgrade {
                 self.history.work(uid, node).is_inherited = true;
                 continue;
             }
@@ -255,7 +260,7 @@ impl World {
             let message = text(&after["status"]["message"]);
             self.log(format!("  {} is {}: {message}", after.name(), text(phase)));
             self.check_nothing_left_out(uid);
-            if phase == "Completed" {
+            if phase == "Completed" && !self.history.operations[uid].is_rollback {
                 self.check_completed(uid);
             }
         }
@@ -278,6 +283,8 @@ impl World {
                     .to_owned(),
                 writes_recovery: upgrade_options(&after["spec"]["command"])
                     .is_some_and(|options| writes_recovery(&options)),
+                is_rollback: rollback_request(&after["spec"]["command"]).is_some(),
+                created_at: self.now,
                 exists: true,
                 disrupts: false,
                 drain_enabled_at: None,
@@ -351,7 +358,11 @@ impl World {
         self.check_quorum(action, operation, node);
         self.check_limits(action, operation, node);
         self.check_upgrade_limits(action, operation, node);
-        self.check_finished_nodes(action, operation, node);
+        if self.history.operations[operation].is_rollback {
+            self.check_rollback_action(action, operation, node);
+        } else {
+            self.check_finished_nodes(action, operation, node);
+        }
         self.check_requested(action, operation, node);
     }
 

@@ -179,7 +179,7 @@ impl World {
             }
             _ if pod.is_terminating() => Exit::new(137, ""),
             Run::Running { since } => self.run_container(pod, since)?,
-            Run::Pending { .. } | Run::PullFailing => return self.start(pod),
+            Run::Pending { .. } | Run::PullFailing | Run::StartFailing => return self.start(pod),
         };
         Some(Run::Ended { at, exit })
     }
@@ -196,6 +196,9 @@ impl World {
         }
         if state.restarts > 0 && !self.is_due(self.machines[&state.node].booted_at + RESTART) {
             return None;
+        }
+        if self.suffers_from(&state.node, Setting::ImageStartsNoPod) {
+            return (state.run != Run::StartFailing).then_some(Run::StartFailing);
         }
         // A Pod that has run before stays in the phase Running.
         if state.restarts == 0

@@ -29,6 +29,7 @@ mod catalog;
 mod commands;
 mod comparison;
 mod disturbance;
+mod ending;
 mod guarantees;
 mod jobs;
 mod kubelet;
@@ -45,16 +46,19 @@ mod store;
 mod table;
 mod time;
 mod transition;
+mod watchdog;
 mod workloads;
 mod world;
 
 pub use comparison::{
-    BadImage, Cluster, Comparison, Counterexample, DefectKind, Image, Verdict, compare,
+    BadImage, Cluster, Comparison, Counterexample, DefectKind, Image, Morning, Release, Rollback,
+    Verdict, compare, unattended,
 };
+pub use ending::{Ending, MachineEnding};
 pub use run::{Controllers, Process};
 pub use scenario::Scenario;
 pub use search::{Finding, SearchResult, in_parallel, search, shrink};
 pub use state::history::Violation;
 pub use state::processes::Controller;
-pub use table::{Coverage, random, table};
+pub use table::{Coverage, random, rollback_table, table};
 pub use transition::Transition;

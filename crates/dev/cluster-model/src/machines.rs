@@ -68,6 +68,10 @@ impl World {
             active: installed.clone(),
             passive: installed.clone(),
             recovery: installed,
+            runs_passive: false,
+            stays_passive: false,
+            watchdog: None,
+            last_upgrade: None,
             clock_error: match role {
                 Role::ControlPlane => 0,
                 Role::Worker => self.scenario.setting.clock_error(),
@@ -134,8 +138,17 @@ impl World {
     /// Reboots a machine into its previous image, as the rollback watchdog does.
     pub(crate) fn fall_back(&mut self, name: &str) {
         let machine = self.machine(name);
-        machine.active = machine.passive.clone();
+        machine.select_passive();
+        machine.watchdog = None;
         self.reboot(name);
+    }
+
+    /// Returns `true` if any control-plane node runs an image with a controller manager.
+    pub(crate) fn has_controller_manager(&self) -> bool {
+        self.machines.iter().any(|(name, machine)| {
+            machine.role == Role::ControlPlane
+                && !self.suffers_from(name, Setting::ImageLacksControllerManager)
+        })
     }
 
     fn boot(&mut self, name: &str) {
@@ -146,16 +159,28 @@ impl World {
         machine.power = Power::On;
         machine.boot += 1;
         machine.booted_at = now;
+        let has_run_new_image = machine.booted.image == NEW_IMAGE;
         machine.booted = machine.active.clone();
+        machine.runs_passive = machine.stays_passive;
         if self.suffers_from(name, Setting::ImageDoesNotBoot) {
             let machine = self.machine(name);
             machine.booted = machine.passive.clone();
+            machine.runs_passive = true;
         } else if self.suffers_from(name, Setting::ImageKillsNode) {
             self.machine(name).power = Power::Dead;
             return self.log(format!("{name} hangs in its boot"));
         }
-        let version = self.machines[name].booted.version();
+        let machine = &self.machines[name];
+        self.apps.has_reverted_addons |= machine.role == Role::ControlPlane
+            && has_run_new_image
+            && machine.booted.image == OLD_IMAGE;
+        self.history.node(name).boots_of_passive += u32::from(machine.runs_passive);
+        let version = machine.booted.version();
         self.log(format!("{name} has booted {version}"));
+        if name == self.operator_node && !self.can_run_operator() {
+            self.log("the operator is down");
+            self.crash_controllers();
+        }
     }
 
     fn fail_later(&mut self, name: &str) {
@@ -255,6 +280,9 @@ impl World {
             for name in &nodes {
                 self.report_node(name, api_up_since);
             }
+        }
+        for name in &nodes {
+            self.run_watchdog(name);
         }
     }
 

@@ -37,7 +37,10 @@ impl World {
 
         let has_stale_copy = node == self.scenario.target() && self.has_fault(Fault::StaleImage);
         let stale = (has_stale_copy && requested.is_none()).then(|| digest(STALE));
-        let copy = self.machines[node].images.get(&key).cloned().or(stale);
+        // Every Pod of an upgrade has a container with the agent, so nodes have its image.
+        let agent = repository.ends_with("/agent").then(|| digest(STALE + 1));
+        let copy = self.machines[node].images.get(&key).cloned();
+        let copy = copy.or(agent).or(stale);
         let found = match copy {
             Some(copy) if container["imagePullPolicy"] != "Always" => copy,
             _ if self.has_fault(Fault::RegistryDown) => return None,

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::nodeop::NodeStep;
 use futures::future::LocalBoxFuture;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
@@ -15,6 +14,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::disturbance::Moment;
 use crate::scenario::{Role, Scenario};
 use crate::server;
+use crate::setting::Setting;
 use crate::state::history::Violation;
 use crate::state::processes::Controller;
 use crate::time::{START, Seconds};
@@ -71,6 +71,21 @@ impl World {
         }
     }
 
+    /// Returns `false` while the node of the controllers runs an image that harms them. No drain
+    /// evicts the nodeop-controller and its node is Ready, so it does not move to another node.
+    pub(crate) fn can_run_operator(&self) -> bool {
+        ![Setting::ImageStartsNoPod, Setting::ImageCutsOffApi]
+            .into_iter()
+            .any(|defect| self.suffers_from(self.operator_node, defect))
+    }
+
+    /// Returns since when the nodeop-controller has been able to work without a break.
+    pub(crate) fn operator_works_since(&self) -> Option<Seconds> {
+        let started = self.processes.last_start(Controller::NodeOp);
+        self.can_run_operator()
+            .then_some(self.api_up_since?.max(started))
+    }
+
     pub(crate) fn crash_controller(&mut self, controller: Controller) {
         self.processes.crash(controller, self.now + RESTART);
     }
@@ -93,17 +108,20 @@ pub(crate) fn run(scenario: &Scenario, controllers: Controllers) -> Outcome {
     }
 }
 
-/// Returns the steps of the target node, each with its duration.
-pub(crate) fn steps(scenario: &Scenario, controllers: Controllers) -> Vec<(NodeStep, Seconds)> {
-    let mut has_result = |world: &mut World| world.script.finished_at.is_some() || world.is_over();
-    let shared = run_until(World::new(scenario), controllers, &mut has_result);
+/// Returns the steps of the target node until `is_over`, each with its duration.
+pub(crate) fn steps(
+    scenario: &Scenario,
+    controllers: Controllers,
+    mut is_over: fn(&mut World) -> bool,
+) -> Vec<(Moment, Seconds)> {
+    let shared = run_until(World::new(scenario), controllers, &mut is_over);
     let script = &shared.lock().script;
     script
         .reached
         .iter()
         .zip(script.reached.iter().skip(1))
         .filter_map(|(&(moment, at), &(_, end))| match moment {
-            Moment::Step(step) => Some((step, end - at)),
+            Moment::Step(_) | Moment::Rollback(_) => Some((moment, end - at)),
             _ => None,
         })
         .collect()
@@ -143,7 +161,7 @@ async fn drive(
             break;
         }
         // A process needs the API server to become the leader.
-        let can_lead = world.api_up_since.is_some();
+        let can_lead = world.api_up_since.is_some() && world.can_run_operator();
         // The controllers run on the first node. Without a quorum, they restart with it.
         let host_clock_error = world
             .machines

@@ -1,7 +1,9 @@
 //! Scenarios: a cluster, an operation, and its timed disturbances.
 
 use std::fmt;
+use std::str::FromStr;
 
+use api_types::nodeop::NodeStep;
 use fastrand::Rng;
 use serde_json::{Value, json};
 use strum::VariantArray;
@@ -93,7 +95,7 @@ impl Shape {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, VariantArray)]
 pub(crate) enum Operation {
     /// A NodeOp that passes through every step.
     Reboot,
@@ -111,6 +113,10 @@ pub(crate) enum Operation {
     CarefulUpgrade,
     /// A NodeOpUpgrade after an earlier one has completed, which still exists.
     NextUpgrade,
+    /// A NodeOpUpgrade that arms the rollback watchdog, and stops at the first failure.
+    WatchedUpgrade,
+    /// Like `WatchedUpgrade`, with `rollbackOnFailure`.
+    RollbackUpgrade,
 }
 
 impl Operation {
@@ -118,7 +124,11 @@ impl Operation {
         matches!(
             self,
             Self::Upgrade | Self::CarefulUpgrade | Self::NextUpgrade
-        )
+        ) || self.arms_watchdog()
+    }
+
+    pub(crate) fn arms_watchdog(self) -> bool {
+        matches!(self, Self::WatchedUpgrade | Self::RollbackUpgrade)
     }
 
     pub(crate) fn reboots(self) -> bool {
@@ -156,6 +166,8 @@ impl Operation {
                 json!({"image": NEW_IMAGE, "minReadySeconds": 40, "upgradeRecovery": true})
             }
             Self::NextUpgrade => json!({"image": NEXT_IMAGE}),
+            Self::WatchedUpgrade => json!({"image": NEW_IMAGE}),
+            Self::RollbackUpgrade => json!({"image": NEW_IMAGE, "rollbackOnFailure": true}),
             // The operation waits for a deleted control-plane node as long as for a reboot.
             Self::Drain | Self::Repair => {
                 json!({"drainOptions": drain, "rebootTimeoutSeconds": 200})
@@ -179,6 +191,12 @@ impl Operation {
             spec["command"] = json!(["true"]);
             spec["backoffLimit"] = json!(0);
             spec["nodeReadyTimeoutSeconds"] = json!(NODE_READY_TIMEOUT);
+        }
+        if self.arms_watchdog() {
+            // The lowest values that the CRD accepts.
+            spec["fallbackAfterSeconds"] = json!(300);
+            spec["rebootTimeoutSeconds"] = json!(900);
+            spec["verifyTimeoutSeconds"] = json!(180);
         }
         if self == Self::Upgrade && name == MAIN {
             spec["nodeSelector"]["matchLabels"]["version"] = json!("v1");
@@ -274,6 +292,7 @@ impl Scenario {
     /// image, which fails the node by itself.
     pub(crate) fn starts_with_failure(&self) -> bool {
         !self.setting.is_bad_image()
+            && !self.operation.arms_watchdog()
             && self
                 .events
                 .iter()
@@ -321,6 +340,8 @@ impl Scenario {
             | D::CrashNodeOpController
             | D::StopUpgradeController => self.operation.is_upgrade(),
             D::RemoveFinalizer => false,
+            D::KeepImage | D::SetRollback => self.operation.arms_watchdog(),
+            D::RebootPeer => self.operation.arms_watchdog() && self.peer().is_some(),
             // The CRD lets a drain be enabled only if the operation disrupts without it.
             D::RejectReboot | D::DenyHostPid | D::EnableDrain | D::ShrinkWorkloads => {
                 self.operation.reboots()
@@ -388,6 +409,7 @@ impl Scenario {
         let is_extreme = matches!(self.shape, Shape::Single | Shape::Four);
         match (self.operation, self.setting) {
             (_, Setting::Basic) => true,
+            (_, setting) if setting.needs_watchdog() => false,
             (operation, Setting::SlowCommand) => {
                 operation == Operation::Reboot && self.shape == Shape::Pair
             }
@@ -424,10 +446,69 @@ impl fmt::Display for Scenario {
         for event in &self.events {
             match event.moment {
                 Moment::Step(step) => write!(formatter, "/{step:?}")?,
+                Moment::Rollback(step) => write!(formatter, "/Rollback{step:?}")?,
                 end => write!(formatter, "/{end:?}")?,
             }
             write!(formatter, "+{}:{:?}", event.delay, event.disturbance)?;
         }
         Ok(())
     }
+}
+
+/// Parses the name of a scenario, which need not be in the table.
+impl FromStr for Scenario {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        use Shape::{Four, Pair, Servers, Single, Six, Twin};
+        let (events, words): (Vec<&str>, Vec<&str>) =
+            name.split('/').partition(|part| part.contains(':'));
+        let word = |index: usize| words.get(index).copied();
+        Ok(Self {
+            operation: variant(Operation::VARIANTS, word(0).unwrap_or_default())?,
+            shape: variant(
+                &[Single, Pair, Six, Twin, Servers, Four],
+                word(1).unwrap_or_default(),
+            )?,
+            role: variant(
+                &[Role::ControlPlane, Role::Worker],
+                word(2).unwrap_or_default(),
+            )?,
+            setting: variant(Setting::VARIANTS, word(3).unwrap_or("Basic"))?,
+            events: events
+                .into_iter()
+                .map(parse_event)
+                .collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+/// Parses `MOMENT+SECONDS:DISTURBANCE`.
+fn parse_event(text: &str) -> Result<Event, String> {
+    let [moment, delay, disturbance] = text.split(['+', ':']).collect::<Vec<_>>()[..] else {
+        return Err(format!("{text} is no event"));
+    };
+    let step = |name: &str| serde_json::from_value::<NodeStep>(json!(name)).ok();
+    let moment = match (step(moment), moment.strip_prefix("Rollback").and_then(step)) {
+        (Some(step), _) => Moment::Step(step),
+        (None, Some(step)) => Moment::Rollback(step),
+        (None, None) => variant(
+            &[Moment::Failed, Moment::Succeeded, Moment::Finished],
+            moment,
+        )?,
+    };
+    Ok(Event {
+        moment,
+        delay: delay.parse().map_err(|_| format!("{delay} is no number"))?,
+        disturbance: variant(Disturbance::VARIANTS, disturbance)?,
+    })
+}
+
+/// Returns the value that the name of a scenario shows as `name`.
+fn variant<T: Copy + fmt::Debug>(values: &[T], name: &str) -> Result<T, String> {
+    values
+        .iter()
+        .copied()
+        .find(|value| format!("{value:?}") == name)
+        .ok_or_else(|| format!("{name} is none of {values:?}"))
 }

@@ -2,12 +2,14 @@
 //! disturbance when it is due.
 
 use api_types::names::{
-    ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_RETRY_NODES, LABEL_NODE, LABEL_NODEOPUPGRADE,
+    ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_PENDING_VERIFICATION, ANNOTATION_RETRY_NODES, LABEL_NODE,
+    LABEL_NODEOPUPGRADE,
 };
 use api_types::nodeop::NodeStep;
 use serde_json::{Value, json};
 
 use crate::admission;
+use crate::commands::rollback_request;
 use crate::disturbance::{Disturbance, Moment, SHORT_OUTAGE};
 use crate::guarantees::RESTORED;
 use crate::jobs::is_finished;
@@ -67,6 +69,12 @@ impl World {
 
     /// Records the moment that a status shows for the target.
     pub(crate) fn note_progress(&mut self, kind: Kind, operation: &Object) {
+        if rollback_request(&operation["spec"]["command"]).is_some() {
+            let entry = &operation["status"]["nodeStatuses"][self.scenario.target()];
+            if let Ok(step) = serde_json::from_value(entry["step"].clone()) {
+                self.script.reach(Moment::Rollback(step), self.now);
+            }
+        }
         if operation.name() != MAIN {
             return;
         }
@@ -275,6 +283,10 @@ impl World {
                 let patches = values.map(|value| annotation(ANNOTATION_DO_NOT_DISRUPT, value));
                 self.hold(Kind::Node, target, patches);
             }
+            D::KeepImage => {
+                let patch = annotation(ANNOTATION_PENDING_VERIFICATION, Value::Null);
+                self.edit(Kind::Node, target, &patch);
+            }
             D::Relabel => {
                 let patch = json!({"metadata": {"labels": {"pool": null}}});
                 self.edit(Kind::Node, target, &patch);
@@ -349,6 +361,7 @@ impl World {
                 self.edit(kind, MAIN, &patch);
             }
             D::UncordonOnFailure => self.edit_spec(&json!({"uncordonOnFailure": true})),
+            D::SetRollback => self.edit_spec(&json!({"rollbackOnFailure": true})),
             D::ChangeImage => self.edit_spec(&json!({"image": operation.newer_image()})),
             D::RevertImage => {
                 self.edit_spec(&json!({"image": OLD_IMAGE, "allow": ["Downgrade"]}));
@@ -407,6 +420,12 @@ impl World {
                 );
             }
             D::SecondOperation => self.create_operation(kind, operation.manifest("second")),
+            D::RebootPeer => {
+                let mut manifest = Operation::Reboot.manifest("peer");
+                manifest["spec"]["nodeSelector"] =
+                    json!({"matchLabels": {"kubernetes.io/hostname": peer}});
+                self.create_operation(Kind::NodeOp, manifest);
+            }
             D::SecondCommand => {
                 self.create_operation(Kind::NodeOp, Operation::Command.manifest("plain"));
             }

@@ -56,6 +56,12 @@ pub(crate) enum Setting {
     ImageDiesLater,
     /// A machine boots its previous image soon after it has booted the new image.
     ImageFallsBackLater,
+    /// The kubelet is Ready, but no container starts, including those of the operator.
+    ImageStartsNoPod,
+    /// Containers start, but none reaches the API server, including those of the operator.
+    ImageCutsOffApi,
+    /// The controller manager does not run, so that no Job gets a Pod. The verification fails.
+    ImageLacksControllerManager,
 }
 
 impl Setting {
@@ -114,6 +120,15 @@ impl Setting {
                 | Self::ImageBreaksDaemon
                 | Self::ImageDiesLater
                 | Self::ImageFallsBackLater
+        ) || self.needs_watchdog()
+    }
+
+    /// Returns `true` if the image can keep every operation from running, until the node falls
+    /// back.
+    pub(crate) fn needs_watchdog(self) -> bool {
+        matches!(
+            self,
+            Self::ImageStartsNoPod | Self::ImageCutsOffApi | Self::ImageLacksControllerManager
         )
     }
 

@@ -12,6 +12,7 @@ use crate::run::{Controllers, steps};
 use crate::scenario::{Event, Operation, Role, Scenario, Shape, seeded_by};
 use crate::setting::Setting;
 use crate::time::Seconds;
+use crate::world::World;
 
 /// Time into a step at which its disturbance is applied, if the step lasts longer.
 const MID_STEP: Seconds = 2;
@@ -41,11 +42,73 @@ pub fn table(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
     scenarios
 }
 
+/// Returns the table for `rollbackOnFailure`: each disturbance at each step of a rollback. With
+/// [`Coverage::Rotating`], the bad images and the shapes take turns, and disturbances that mean the
+/// same for any NodeOp are left to [`table`].
+pub fn rollback_table(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
+    use Role::{ControlPlane, Worker};
+    let mut scenarios = Vec::new();
+    let mut cells = BTreeMap::<String, Vec<Scenario>>::new();
+    for (shape, role, setting) in [
+        (Shape::Four, Worker, Setting::ImageBreaksDaemon),
+        (Shape::Four, Worker, Setting::ImageStartsNoPod),
+        (
+            Shape::Servers,
+            ControlPlane,
+            Setting::ImageFailsVerification,
+        ),
+        (Shape::Single, ControlPlane, Setting::ImageFailsVerification),
+    ] {
+        let base = Scenario::new(Operation::RollbackUpgrade, shape, role, setting);
+        let mut moments = steps(&base, controllers, World::is_over);
+        moments.retain(|(moment, _)| matches!(moment, Moment::Rollback(_)));
+        assert!(!moments.is_empty(), "{base} has no rollback");
+        for event in events(&base, &moments, coverage) {
+            if coverage == Coverage::Full || is_routine_in_rollback(event.disturbance) {
+                let key = format!("{:?}", (event.moment, event.disturbance));
+                cells.entry(key).or_default().push(base.with(&[event]));
+            }
+        }
+        scenarios.push(base);
+    }
+    scenarios.extend(choose(cells, coverage));
+    scenarios
+}
+
+fn is_routine_in_rollback(disturbance: Disturbance) -> bool {
+    use Disturbance as D;
+    matches!(
+        disturbance,
+        D::Uncordon
+            | D::KeepImage
+            | D::PowerCut
+            | D::Pause
+            | D::ChangeImage
+            | D::Retry
+            | D::Delete
+            | D::Restore
+            | D::LaterUpgrade
+            | D::CrashAfterWrite
+    )
+}
+
+/// Returns all scenarios of each cell, or one of them.
+fn choose(cells: BTreeMap<String, Vec<Scenario>>, coverage: Coverage) -> Vec<Scenario> {
+    match coverage {
+        Coverage::Full => cells.into_values().flatten().collect(),
+        // The choice depends only on the cell, so that a new disturbance changes no other case.
+        Coverage::Rotating => cells
+            .into_iter()
+            .map(|(key, mut cell)| cell.swap_remove(seeded_by(&key).usize(..cell.len())))
+            .collect(),
+    }
+}
+
 fn moments(base: &Scenario, controllers: Controllers) -> Moments {
     let ends = [Moment::Failed, Moment::Succeeded, Moment::Finished];
-    steps(base, controllers)
+    let has_result = |world: &mut World| world.script.finished_at.is_some() || world.is_over();
+    steps(base, controllers, has_result)
         .into_iter()
-        .map(|(step, lasts)| (Moment::Step(step), lasts))
         .chain(ends.map(|moment| (moment, Seconds::MAX)))
         .collect()
 }
@@ -98,14 +161,7 @@ fn disturbed_basics(controllers: Controllers, coverage: Coverage) -> Vec<Scenari
         });
         assert!(is_reached, "no Operation of the model reaches {step}");
     }
-    match coverage {
-        Coverage::Full => cells.into_values().flatten().collect(),
-        // The choice depends only on the cell, so that a new disturbance changes no other case.
-        Coverage::Rotating => cells
-            .into_iter()
-            .map(|(key, mut cell)| cell.swap_remove(seeded_by(&key).usize(..cell.len())))
-            .collect(),
-    }
+    choose(cells, coverage)
 }
 
 fn disturbed_variations(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {

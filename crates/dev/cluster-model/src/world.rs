@@ -59,6 +59,8 @@ pub(crate) struct World {
     pub(crate) random: Rng,
     pub(crate) script: Script,
     pub(crate) processes: Processes,
+    /// The node whose image can harm the controllers.
+    pub(crate) operator_node: &'static str,
     pub(crate) history: History,
     /// Since when the API server has been up. `None` during an outage.
     pub(crate) api_up_since: Option<Seconds>,
@@ -93,6 +95,7 @@ impl World {
             random: seeded_by(&scenario.to_string()),
             script: Script::new(scenario),
             processes: Processes::default(),
+            operator_node: "cp1",
             history: History::default(),
             api_up_since: Some(0),
             story: Vec::new(),
@@ -116,7 +119,9 @@ impl World {
         self.run_machines();
         self.run_kubelets();
         if self.api_up_since.is_some() {
-            self.run_job_controller();
+            if self.has_controller_manager() {
+                self.run_job_controller();
+            }
             self.run_garbage_collector();
             self.run_workloads();
             self.run_apps();

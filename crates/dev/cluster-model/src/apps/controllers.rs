@@ -5,7 +5,7 @@ use serde_json::json;
 use super::containers::CRASHED;
 use super::{Member, objects};
 use crate::scenario::OLD_IMAGE;
-use crate::state::app::{Change, Owner, Replica};
+use crate::state::app::{Change, Function, Owner, Replica};
 use crate::state::pod::Run;
 use crate::store::{Kind, Object};
 use crate::time::Seconds;
@@ -27,10 +27,12 @@ impl World {
         for (index, app) in self.apps.all.iter().enumerate() {
             let is_due = |booted: &&Seconds| self.is_due(**booted + app.change_delay);
             let images = self.apps.images.values().filter(is_due).count();
+            let is_reverted = app.function == Function::Addon && self.apps.has_reverted_addons;
+            let revisions = images + 1 + usize::from(is_reverted && images > 0);
             let scale = &mut self.apps.scales[index];
             match app.change {
                 None => {}
-                Some(Change::Rolled | Change::RolledEagerly) => scale.sets.resize(images + 1, 0),
+                Some(Change::Rolled | Change::RolledEagerly) => scale.sets.resize(revisions, 0),
                 Some(Change::ScaledDown) => scale.replicas = app.nodes.len() - images.min(1),
             }
         }

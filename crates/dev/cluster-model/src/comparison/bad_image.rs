@@ -38,6 +38,19 @@ pub enum DefectKind {
     FailedPods,
 }
 
+impl DefectKind {
+    /// Returns the kind of a defect in the world that was built with it.
+    pub(super) fn from_world(world: &World, defect: Option<Defect>) -> Self {
+        if defect == Some(Defect::LosesDevice) {
+            Self::LostDevice
+        } else if (0..world.apps.all.len()).any(|app| world.has_failing_pods(app)) {
+            Self::FailedPods
+        } else {
+            Self::Ordinary
+        }
+    }
+}
+
 /// How far a bad image has got, whether or not the guarantees allow that.
 #[derive(Clone, Debug, Default)]
 pub struct BadImage {
@@ -73,11 +86,7 @@ pub(super) fn run(
 ) -> (Arc<Mutex<World>>, BadImage) {
     let world = cluster.world(cluster.defect);
     let mut spread = Spread::default();
-    if cluster.defect == Some(Defect::LosesDevice) {
-        spread.result.kind = DefectKind::LostDevice;
-    } else if (0..world.apps.all.len()).any(|app| world.has_failing_pods(app)) {
-        spread.result.kind = DefectKind::FailedPods;
-    }
+    spread.result.kind = DefectKind::from_world(&world, cluster.defect);
     let mut stage = Stage::BadImage;
     let world = run_until(world, controllers, &mut |world| {
         world.request_upgrade(cluster);

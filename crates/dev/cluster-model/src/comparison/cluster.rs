@@ -135,6 +135,11 @@ pub(super) enum Defect {
     BreaksLateAddon,
     /// Longhorn's instance managers crash on the image, but Longhorn's DaemonSet does not.
     BreaksInstanceManagers,
+    /// The kubelet is Ready, but no container starts. Only unattended upgrades get this defect and
+    /// the next, because they need the watchdog.
+    StartsNoPod,
+    /// Services are not routed, so Pods that need the API server crash.
+    CutsOffApi,
 }
 
 impl Defect {
@@ -151,6 +156,7 @@ impl Defect {
             Self::BreaksInstanceManagers if app.function == Function::InstanceManager => {
                 Some(Harm::Crash)
             }
+            Self::CutsOffApi if app.function.needs_api_server() => Some(Harm::Crash),
             _ => None,
         }
     }
@@ -175,6 +181,8 @@ impl Cluster {
         let setting = match defect {
             Some(Defect::DoesNotBoot) => Setting::ImageDoesNotBoot,
             Some(Defect::FailsVerification) => Setting::ImageFailsVerification,
+            Some(Defect::StartsNoPod) => Setting::ImageStartsNoPod,
+            Some(Defect::CutsOffApi) => Setting::ImageCutsOffApi,
             _ => Setting::Basic,
         };
         let scenario = Scenario::new(
@@ -187,6 +195,10 @@ impl Cluster {
         // The comparison creates the upgrade and checks its failures, so the script does neither.
         world.script.has_main = true;
         world.script.may_fail_a_node = true;
+        // The scheduler may have put the operator on any node. This choice needs no further random
+        // number, which would change all generated clusters.
+        let nodes = self.nodes();
+        world.operator_node = nodes[self.entries.len() % nodes.len()];
         world.apps.shutdown = self.shutdown;
         world.apps.boot_clock_error = self.boot_clock_error;
         world.apps.storage_recovery = self.storage_recovery.unwrap_or(STORAGE_RECOVERY);

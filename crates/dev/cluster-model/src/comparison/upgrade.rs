@@ -71,12 +71,19 @@ fn manifest(cluster: &Cluster, apps: &[App]) -> Value {
 impl World {
     /// Creates the upgrade when it is due, and makes sure that the cluster's request fault occurs.
     pub(super) fn request_upgrade(&mut self, cluster: &Cluster) {
+        self.request_upgrade_with(cluster, &json!({}));
+    }
+
+    /// Like [`Self::request_upgrade`], with further fields in the spec.
+    pub(super) fn request_upgrade_with(&mut self, cluster: &Cluster, fields: &Value) {
         if self.now == FIRST_OPERATION {
             assert!(
                 self.apps_with_missing_pods().is_empty(),
                 "{cluster} does not start"
             );
-            self.create_operation(Kind::NodeOpUpgrade, manifest(cluster, &self.apps.all));
+            let mut manifest = manifest(cluster, &self.apps.all);
+            fake_apiserver::merge(&mut manifest["spec"], fields);
+            self.create_operation(Kind::NodeOpUpgrade, manifest);
             self.request_fault = cluster.fault;
         }
         // An upgrade that is about to time out would never reach the chosen write, so the fault

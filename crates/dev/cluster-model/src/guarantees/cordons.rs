@@ -20,6 +20,11 @@ impl World {
         });
         let old = std::mem::replace(&mut self.history.node(name).cordon, new);
         if !is_operator {
+            if new.is_none() && claimant(node).is_none() {
+                let record = self.history.nodes.get_mut(name).unwrap();
+                record.uncordoned_by_hand_at = Some(self.now);
+                record.failed_images.clear();
+            }
             return;
         }
         let verb = if new.is_some() {
@@ -82,7 +87,7 @@ impl World {
         }
     }
 
-    pub(super) fn permit_uncordon(&mut self, name: &str) {
+    pub(crate) fn permit_uncordon(&mut self, name: &str) {
         let cordon = &mut self.history.node(name).cordon;
         if *cordon == Some(Cordon::MarksFailure) {
             *cordon = Some(Cordon::Operator);

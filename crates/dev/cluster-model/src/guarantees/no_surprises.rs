@@ -45,6 +45,8 @@ impl World {
     pub(crate) fn check_image_write(&mut self, operation: &str, node: &str, image: &str) {
         let boot = self.machines[node].boot;
         self.history.attempt(operation, node).written_in = Some(boot);
+        let written_for = self.history.operations[operation].request.clone();
+        self.history.node(node).written_for = Some(written_for);
         let request = self.history.request(operation);
         let is_allowed = request.specs_since(0).any(|spec| {
             spec["force"] == true

@@ -6,7 +6,8 @@ impl World {
     /// Checks the image with which a command starts.
     pub(crate) fn check_one_image(&mut self, operation: &str, node: &str, image_id: &str) {
         let record = self.history.operations.get_mut(operation).unwrap();
-        if !record.disrupts && record.spec.preflight.is_none() {
+        // G8 exempts plain commands, and the image of the node agent.
+        if !record.disrupts && record.spec.preflight.is_none() || record.is_rollback {
             return;
         }
         let first = record.image_id.get_or_insert_with(|| image_id.to_owned());

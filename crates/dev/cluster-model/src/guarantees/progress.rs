@@ -5,7 +5,6 @@ use crate::state::faults::Fault;
 use crate::state::history::{Cordon, entries, has_failed, is_terminal};
 use crate::state::machine::Power;
 use crate::state::pod::Purpose;
-use crate::state::processes::Controller;
 use crate::store::{Kind, Object, text};
 use crate::time::Seconds;
 use crate::world::World;
@@ -20,6 +19,8 @@ const MAX_SILENCE: Seconds = 120;
 const MAX_IDLE: Seconds = 120;
 /// Time that the controller gets to remove leftover claims and cordons.
 const CLEANUP: Seconds = 100;
+/// Time after which the controller has noticed that a failed node has fallen back.
+const SWEEP_INTERVAL: Seconds = 20;
 /// More requests than this in one simulated second are a busy loop.
 const MAX_REQUESTS: u32 = 2000;
 
@@ -78,6 +79,15 @@ impl World {
             let is_alive = |node| self.machines[node].power != Power::Dead;
             pod.purpose == Purpose::Reboot && !pod.has_finished() && is_alive(&pod.node)
         });
+        let may_fall_back = self.machines.iter().any(|(name, machine)| {
+            // A fallback that has just ended may have taken the API server down.
+            self.is_watchdog_running(name)
+                || matches!(machine.power, Power::Rebooting { .. })
+                || self.now < machine.booted_at + SWEEP_INTERVAL
+        });
+        if may_fall_back && self.scenario.operation.arms_watchdog() && self.now <= MAX_DURATION {
+            self.history.last_busy = self.now;
+        }
         let nodes = self.store.list(Kind::Node);
         let has_leftovers = nodes.iter().any(|node| self.has_leftovers(node));
         let quiet = if has_leftovers { CLEANUP } else { 10 };
@@ -87,6 +97,7 @@ impl World {
         }
         self.check_leftovers();
         self.check_pending_images();
+        self.check_returns_are_shown();
         self.check_waits_were_needed();
         self.check_new_node_was_reached();
         true
@@ -128,9 +139,7 @@ impl World {
     }
 
     fn check_waits_are_explained(&mut self) {
-        let leads_since = self
-            .api_up_since
-            .max(Some(self.processes.last_start(Controller::NodeOp)));
+        let leads_since = self.operator_works_since();
         let silent = self
             .history
             .operations
@@ -203,6 +212,10 @@ impl World {
             if record.request == MAIN && !is_excused {
                 let explanation = format!("nothing was wrong with {node} for long enough");
                 self.violate(format!("G6 needless-{reason}"), explanation);
+            }
+        } else if record.is_rollback {
+            if entry["phase"] == "Completed" && reason != "Skipped" {
+                self.check_rollback_success(operation, node);
             }
         } else if reason == "Skipped" {
             self.check_skip(operation, node);

@@ -45,6 +45,8 @@ impl World {
             .any(|(uid, record)| record.disrupts && self.is_working_on(uid, member))
         {
             Some("disrupted")
+        } else if self.awaits_verification(member) {
+            Some("awaiting-fallback")
         } else {
             None
         }

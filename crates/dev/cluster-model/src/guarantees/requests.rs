@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::REACTION_TIME;
 use crate::state::faults::Fault;
-use crate::state::history::{has_failed, is_terminal};
+use crate::state::history::{entries, has_failed, is_terminal};
 use crate::state::processes::Controller;
 use crate::state::request::{End, NodeResult, Request, Verification};
 use crate::state::workload::Profile;
@@ -90,6 +90,14 @@ impl World {
                 request.versions.push((now, after.clone()));
             }
             (Some(before), Some(after)) => {
+                let message = &after["status"]["message"];
+                let has_failed = entries(after).any(|(_, entry)| has_failed(entry));
+                if has_failed
+                    && before["status"]["message"] != *message
+                    && after["kind"] == "NodeOpUpgrade"
+                {
+                    self.log(format!("  upgrade {name} says {message}"));
+                }
                 let has_moved = before["status"]["phase"] != after["status"]["phase"];
                 if has_moved && is_terminal(&after["status"]) {
                     self.request_finished(after);
@@ -188,7 +196,9 @@ impl World {
             .any(|pod| self.pods[pod.name()].node == node && self.is_serving(pod));
         let degraded = self.degraded_by_lost_node();
         let request = self.history.operations[operation].request.clone();
-        self.history.node(node).claimed_for = Some(request);
+        let record = self.history.node(node);
+        record.claimed_for = Some(request);
+        record.uncordoned_by_hand_at = None;
         let attempt = self.history.attempt(operation, node);
         attempt.claimed_at = now;
         attempt.specs_since = specs_since;
@@ -221,7 +231,7 @@ impl World {
         let now = self.now;
         let record = &self.history.operations[operation];
         let entry = record.entry(node).clone();
-        if record.writes_recovery {
+        if record.writes_recovery || record.is_rollback {
             return;
         }
         let run = seconds(&record.object["metadata"]["creationTimestamp"]).unwrap();
@@ -239,6 +249,12 @@ impl World {
             attempt.result = Some(NodeResult::FailedAfterCommand { run });
             attempt.needs_verification = true;
             attempt.verification = None;
+            attempt.rollbacks = 0;
+            let machine = &self.machines[node];
+            if machine.boot > 1 && !machine.runs_passive && entry["state"] == "Unverified" {
+                let image = machine.booted.image.clone();
+                self.history.node(node).failed_images.insert(image);
+            }
         } else if !never_ready && !has_failed_before {
             attempt.result = Some(NodeResult::FailedBeforeCommand { run });
         }

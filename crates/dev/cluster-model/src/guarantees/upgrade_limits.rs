@@ -49,6 +49,10 @@ impl World {
             let class = format!("G11 {action}-while-upgrade-paused");
             self.violate(class, format!("{node} is disrupted"));
         }
+        // A rollback heeds neither the window nor other upgrades.
+        if self.history.operations[operation].is_rollback {
+            return;
+        }
         // The only maintenance window in the model never opens, so any window means closed.
         let is_closed = request
             .specs_since(self.in_effect_until(&request))
@@ -87,10 +91,16 @@ impl World {
                 .parse::<u64>()
                 .unwrap()
         };
-        let older = self.history.requests.iter().find(|(_, other)| {
+        let older = self.history.requests.iter().find(|(name, other)| {
+            // An upgrade that only rolls back blocks no other one.
+            let has_result = other.has_finished
+                || self
+                    .history
+                    .operations
+                    .values()
+                    .any(|record| record.is_rollback && record.request == **name);
             // An edit makes an upgrade queue again.
-            let is_running =
-                other.versions.len() == 1 && !other.has_finished && other.deleted_at.is_none();
+            let is_running = other.versions.len() == 1 && !has_result && other.deleted_at.is_none();
             let has_other_image = request
                 .specs_since(0)
                 .all(|spec| spec["image"] != other.spec()["image"]);

@@ -114,6 +114,16 @@ pub(crate) enum Function {
     Client,
 }
 
+impl Function {
+    /// Returns `true` if Pods with this function do not become Ready without the API server.
+    pub(crate) fn needs_api_server(self) -> bool {
+        matches!(
+            self,
+            Self::Addon | Self::Webhook | Self::CsiAttacher | Self::Postgres | Self::PostgresPlugin
+        )
+    }
+}
+
 /// The `unhealthyPodEvictionPolicy` of a PDB: whether a Pod can be evicted that is running but not
 /// Ready.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -287,6 +297,9 @@ pub(crate) struct Apps {
     pub(crate) boot_clock_error: i64,
     /// The new images that any node has booted, each with the time of its first boot.
     pub(crate) images: BTreeMap<String, Seconds>,
+    /// Whether a control-plane node has returned from the new image to the old one. k3s applies its
+    /// bundled addons at each start, so they return too.
+    pub(crate) has_reverted_addons: bool,
     /// The operator's evictions, in their order.
     pub(crate) evictions: Vec<Eviction>,
     /// When each application first had no serving Pod, after the upgrade had been requested.

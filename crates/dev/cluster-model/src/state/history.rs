@@ -57,6 +57,8 @@ pub(crate) struct Work {
     pub(crate) job_deleted_unseen: bool,
     pub(crate) command_started: bool,
     pub(crate) command_succeeded: bool,
+    /// The verification of a rollback has passed.
+    pub(crate) is_verified: bool,
     /// The boot in which the command started.
     pub(crate) boot: u32,
     pub(crate) reboot_permitted_at: Option<Seconds>,
@@ -69,6 +71,7 @@ pub(crate) struct Work {
 
 /// What is known about one NodeOp, also after its deletion.
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct OperationRecord {
     pub(crate) object: Object,
     pub(crate) spec: NodeOpSpec,
@@ -76,6 +79,9 @@ pub(crate) struct OperationRecord {
     pub(crate) request: String,
     /// Whether the NodeOp's command writes the recovery system.
     pub(crate) writes_recovery: bool,
+    /// Whether an upgrade has created the NodeOp to roll its failed nodes back.
+    pub(crate) is_rollback: bool,
+    pub(crate) created_at: Seconds,
     pub(crate) exists: bool,
     /// Whether any version of the spec since the start has asked for a cordon, a drain or a reboot.
     pub(crate) disrupts: bool,
@@ -138,6 +144,15 @@ pub(crate) struct NodeRecord {
     pub(crate) boot_shown_at: Option<Seconds>,
     /// The request for which it was last claimed.
     pub(crate) claimed_for: Option<String>,
+    /// The request whose image was last written to it.
+    pub(crate) written_for: Option<String>,
+    /// The images with which it has failed after booting them, unless it was uncordoned since.
+    pub(crate) failed_images: BTreeSet<String>,
+    /// When an administrator uncordoned it, if no operation has claimed it since.
+    pub(crate) uncordoned_by_hand_at: Option<Seconds>,
+    /// The number of reboots that its watchdog has caused.
+    pub(crate) fallbacks: u32,
+    pub(crate) boots_of_passive: u32,
     pub(crate) deleted_at: Option<Seconds>,
     /// The NodeOp that was disrupting it when its Node was deleted.
     pub(crate) lost_by: Option<String>,
@@ -175,7 +190,7 @@ impl History {
     /// Returns the image that a NodeOp installs, if it belongs to an upgrade.
     pub(crate) fn upgrade_image(&self, operation: &str) -> Option<System> {
         let record = &self.operations[operation];
-        if !record.is_upgrade() {
+        if !record.is_upgrade() || record.is_rollback {
             return None;
         }
         let reference = record.spec.image.as_ref()?;

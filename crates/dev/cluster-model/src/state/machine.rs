@@ -58,6 +58,43 @@ pub(crate) fn version(image: &str) -> &str {
     image.rsplit(':').next().unwrap()
 }
 
+/// The rollback watchdog that an upgrade has installed.
+#[derive(Clone, Debug)]
+pub(crate) struct Watchdog {
+    /// The boot in which it was installed. It runs in later ones.
+    pub(crate) armed_in: u32,
+    pub(crate) join_seconds: Seconds,
+    pub(crate) verify_seconds: Seconds,
+    pub(crate) watch: Option<Watch>,
+}
+
+/// What the watchdog has seen in one boot.
+#[derive(Clone, Debug)]
+pub(crate) struct Watch {
+    pub(crate) boot: u32,
+    pub(crate) sighting: Sighting,
+    /// When `sighting` last changed.
+    pub(crate) since: Seconds,
+    pub(crate) last_joined: Seconds,
+    pub(crate) first_joined: Option<Seconds>,
+    pub(crate) is_verified: bool,
+}
+
+/// What the watchdog learns when it reads its Node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sighting {
+    Joined,
+    Absent,
+    Unknown,
+}
+
+/// The note that the node agent leaves about its last upgrade.
+#[derive(Clone, Debug)]
+pub(crate) struct LastUpgrade {
+    pub(crate) request: String,
+    pub(crate) has_previous_failed: bool,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Machine {
     pub(crate) role: Role,
@@ -74,6 +111,12 @@ pub(crate) struct Machine {
     /// The system to which it falls back.
     pub(crate) passive: System,
     pub(crate) recovery: System,
+    /// Whether it has booted its passive system.
+    pub(crate) runs_passive: bool,
+    /// Whether it boots its passive system until the next upgrade. `active` is then a copy of it.
+    pub(crate) stays_passive: bool,
+    pub(crate) watchdog: Option<Watchdog>,
+    pub(crate) last_upgrade: Option<LastUpgrade>,
     /// Seconds by which its clock is ahead.
     pub(crate) clock_error: i64,
     /// The digests of the container images that it has pulled, by reference.
@@ -90,6 +133,12 @@ impl Machine {
             Heartbeat::Since(since) => now - (now - since) % HEARTBEAT_INTERVAL,
             Heartbeat::Stopped { last } => last,
         }
+    }
+
+    /// Makes the machine boot its passive system from now on.
+    pub(crate) fn select_passive(&mut self) {
+        self.active = self.passive.clone();
+        self.stays_passive = true;
     }
 
     /// Returns `true` if the machine runs this image and will boot it next.

@@ -38,10 +38,19 @@ impl Exit {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Run {
-    Pending { since: Seconds },
+    Pending {
+        since: Seconds,
+    },
     PullFailing,
-    Running { since: Seconds },
-    Ended { at: Seconds, exit: Exit },
+    /// The container runtime of the node does not work.
+    StartFailing,
+    Running {
+        since: Seconds,
+    },
+    Ended {
+        at: Seconds,
+        exit: Exit,
+    },
 }
 
 /// A run of a container that a reboot or a crash has ended.
@@ -136,6 +145,7 @@ impl PodState {
         let (phase, state) = match &self.run {
             Run::Pending { .. } => ("Pending", waiting("ContainerCreating")),
             Run::PullFailing => ("Pending", waiting("ImagePullBackOff")),
+            Run::StartFailing => ("Pending", waiting("CreateContainerError")),
             Run::Running { since } => (
                 "Running",
                 json!({"running": {"startedAt": timestamp(*since)}}),

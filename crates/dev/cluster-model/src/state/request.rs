@@ -60,6 +60,8 @@ pub(crate) struct Attempt {
     pub(crate) verification: Option<Verification>,
     /// The node has failed after its command had started, and was not verified since.
     pub(crate) needs_verification: bool,
+    /// The Jobs of rollbacks since its last failure.
+    pub(crate) rollbacks: u32,
     /// The latest result that a status has shown. A skip does not count.
     pub(crate) result: Option<NodeResult>,
 }

@@ -8,6 +8,7 @@ mod controllers;
 mod environment;
 mod figures;
 mod tolerance;
+mod unattended;
 
 use std::collections::BTreeMap;
 

@@ -40,6 +40,7 @@ pub(crate) fn controllers(process: Process) -> LocalBoxFuture<'static, ()> {
         ]);
         static UPGRADE: UpgradeArgs = UpgradeArgs::parse_from([
             "upgrade-controller",
+            "--agent-image=example.com/agent:v1",
             "--preflight-deadline-seconds=240",
         ]);
     }

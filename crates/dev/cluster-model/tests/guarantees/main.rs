@@ -6,10 +6,13 @@
 mod controllers;
 mod diagram;
 mod environment;
+mod situations;
 
 use std::fmt::Write as _;
 
-use cluster_model::{Coverage, Scenario, SearchResult, Violation, random, search, shrink, table};
+use cluster_model::{
+    Coverage, Scenario, SearchResult, Violation, random, rollback_table, search, shrink, table,
+};
 use controllers::controllers;
 use environment::{number, variable};
 
@@ -31,6 +34,8 @@ const COINCIDENCES: [&str; 1] = ["Upgrade/Four/Worker/SlowStart/Starting+0:Prote
 const LAST_POD_EVICTED: &str = "G9 last-ready-pod-evicted";
 /// Number of random scenarios, unless `MODEL_TIMES` multiplies it.
 const RANDOM_SCENARIOS: u64 = 60;
+/// Like `RANDOM_SCENARIOS`, for the table of rollbacks.
+const RANDOM_ROLLBACKS: u64 = 10;
 
 /// Returns the classes of the known violations. A trailing `?` marks one that is not always found.
 fn known_violations() -> impl Iterator<Item = &'static str> {
@@ -51,6 +56,11 @@ fn scenarios() -> Vec<Scenario> {
     let seeds = first..first + RANDOM_SCENARIOS * number("TIMES").unwrap_or(1);
     let combined: Vec<_> = seeds.map(|seed| random(&scenarios, seed)).collect();
     scenarios.extend(combined);
+    let rollbacks = rollback_table(controllers, coverage);
+    println!("{} cases in the table of rollbacks", rollbacks.len());
+    let seeds = first..first + RANDOM_ROLLBACKS * number("TIMES").unwrap_or(1);
+    scenarios.extend(seeds.map(|seed| random(&rollbacks, seed)));
+    scenarios.extend(rollbacks);
     if coverage == Coverage::Rotating {
         let mut found = table(controllers, Coverage::Full);
         found.retain(|case| REGRESSIONS.contains(&case.to_string().as_str()));

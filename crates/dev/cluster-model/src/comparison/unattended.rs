@@ -1,0 +1,176 @@
+//! Upgrades a generated cluster at night: nobody acts, whatever happens. Reports what is still
+//! broken in the morning.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::bad_image::DefectKind;
+use super::cluster::{Cluster, Defect};
+use super::upgrade::End;
+use crate::run::{Controllers, run_until};
+use crate::scenario::{MAIN, OLD_IMAGE};
+use crate::script::FIRST_OPERATION;
+use crate::state::history::{entries, has_failed};
+use crate::store::{Kind, items};
+use crate::time::Seconds;
+use crate::world::World;
+
+/// The timeouts of the watchdog and of the verification. They have the order of the defaults, but
+/// are shorter, because waiting costs real time.
+const FALLBACK_AFTER: Seconds = 600;
+const VERIFY_TIMEOUT: Seconds = 300;
+
+/// The value of `spec.rollbackOnFailure`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rollback {
+    /// Only the watchdog undoes anything.
+    Off,
+    /// Failed nodes are rolled back.
+    OnFailure,
+}
+
+/// The image of an unattended upgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Release {
+    /// An image that works.
+    Good,
+    /// An image with the cluster's own defect.
+    Defective,
+    /// An image on which no Pod starts, including those of the operator.
+    StartsNoPod,
+    /// An image on which no Pod reaches the API server, including those of the operator.
+    CutsOffApi,
+}
+
+/// The state of a cluster some time after an unattended upgrade.
+#[derive(Clone, Debug, Default)]
+pub struct Morning {
+    /// How the damage of the cluster's own defect appears in the API.
+    pub kind: DefectKind,
+    /// Whether the upgrade has completed.
+    pub has_completed: bool,
+    /// The workloads that have fewer serving Pods than replicas.
+    pub short: Vec<String>,
+    /// The workloads among them that have no serving Pod.
+    pub down: Vec<String>,
+    /// The workloads among them that had all their Pods when the upgrade failed.
+    pub harmed_later: Vec<String>,
+    /// The failed nodes that do not run their previous image.
+    pub stranded: Vec<String>,
+    /// The highest number of reboots of any machine.
+    pub max_reboots: u32,
+    /// The classes of all violated guarantees. An upgrade that never finishes is one too.
+    pub violations: Vec<String>,
+    /// What happened, each line with its time in seconds.
+    pub story: Vec<(u64, String)>,
+}
+
+/// Runs one upgrade, and then lets the cluster come to rest.
+pub fn unattended(
+    cluster: &Cluster,
+    release: Release,
+    rollback: Rollback,
+    controllers: Controllers,
+) -> Morning {
+    let defect = match release {
+        Release::Good => None,
+        Release::Defective => cluster.defect,
+        Release::StartsNoPod => Some(Defect::StartsNoPod),
+        Release::CutsOffApi => Some(Defect::CutsOffApi),
+    };
+    let world = cluster.world(defect);
+    let kind = DefectKind::from_world(&world, defect);
+    let spec = json!({
+        "rollbackOnFailure": rollback == Rollback::OnFailure,
+        "fallbackAfterSeconds": FALLBACK_AFTER, "verifyTimeoutSeconds": VERIFY_TIMEOUT,
+    });
+    let mut short_at_failure = None;
+    let world = run_until(world, controllers, &mut |world| {
+        world.request_upgrade_with(cluster, &spec);
+        if world.now <= FIRST_OPERATION {
+            return false;
+        }
+        if world.last_tick == world.now && short_at_failure.is_none() && world.has_failed_attempt()
+        {
+            short_at_failure = Some(BTreeSet::from_iter(world.apps_with_missing_pods()));
+        }
+        world.now.is_multiple_of(5) && world.is_morning(cluster)
+    });
+    let mut world = world.lock();
+    let end = world.upgrade_result(cluster);
+    let upgrade = world.store.get(Kind::NodeOpUpgrade, MAIN).unwrap();
+    // G6 allows this wait without a deadline. The image has broken an admission webhook.
+    let is_rejected = items(&upgrade["status"]["conditions"])
+        .iter()
+        .any(|condition| condition["reason"] == "PodRejected");
+    if end == Some(End::Stuck) && !is_rejected {
+        let message = world.upgrade_message();
+        world.violate("G6 unattended-stuck", message);
+    }
+    let short = world.apps_with_missing_pods();
+    let names = |is_included: &dyn Fn(usize) -> bool| {
+        short
+            .iter()
+            .filter(|&&app| is_included(app))
+            .map(|&app| world.apps.all[app].name.clone())
+            .collect()
+    };
+    Morning {
+        kind,
+        has_completed: end == Some(End::Completed),
+        short: names(&|_| true),
+        down: names(&|app| world.serving_replicas(app) == 0),
+        harmed_later: names(&|app| {
+            short_at_failure
+                .as_ref()
+                .is_some_and(|then| !then.contains(&app))
+        }),
+        stranded: entries(&upgrade)
+            .filter(|(name, entry)| {
+                has_failed(entry) && world.machines[*name].booted.image != OLD_IMAGE
+            })
+            .map(|(name, _)| name.clone())
+            .collect(),
+        max_reboots: world
+            .machines
+            .values()
+            .map(|machine| machine.boot - 1)
+            .max()
+            .unwrap(),
+        violations: world
+            .history
+            .violations
+            .iter()
+            .map(|violation| violation.class.clone())
+            .collect(),
+        story: world.story.clone(),
+    }
+}
+
+impl World {
+    fn has_failed_attempt(&self) -> bool {
+        self.store
+            .get(Kind::NodeOp, MAIN)
+            .is_some_and(|node_op| node_op["status"]["phase"] == "Failed")
+    }
+
+    /// Returns `true` if neither the operator nor a watchdog does anything more, and the workloads
+    /// have had their time to come back.
+    fn is_morning(&self, cluster: &Cluster) -> bool {
+        let awaits_fallback = self
+            .machines
+            .keys()
+            .any(|name| self.awaits_verification(name));
+        if awaits_fallback || self.upgrade_result(cluster).is_none() {
+            return false;
+        }
+        let quiet = if self.apps_with_missing_pods().is_empty() {
+            // A machine that has just gone down is still shown as Ready.
+            90
+        } else {
+            2 * cluster.timeouts.workload
+        };
+        self.now > self.history.last_progress + quiet
+    }
+}

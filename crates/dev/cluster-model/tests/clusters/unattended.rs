@@ -1,0 +1,148 @@
+//! Upgrades generated clusters while nobody acts, and counts what stays broken.
+
+use std::fmt::Write as _;
+
+use cluster_model::{Cluster, DefectKind, Morning, Release, Rollback, in_parallel, unattended};
+
+use crate::controllers::controllers;
+use crate::environment::{number, variable};
+
+/// Number of generated clusters, unless `MODEL_CLUSTERS` sets it.
+const SAMPLE: u64 = 10;
+
+/// One upgrade of one cluster.
+struct Night {
+    seed: u64,
+    release: Release,
+    morning: Morning,
+}
+
+/// Returns the releases that a cluster gets. The two defects that harm the operator take turns.
+fn releases(seed: u64) -> Vec<Release> {
+    let mut releases = vec![Release::Good, Release::Defective];
+    releases.push(if seed.is_multiple_of(2) {
+        Release::StartsNoPod
+    } else {
+        Release::CutsOffApi
+    });
+    if let Some(names) = variable("RELEASE") {
+        releases.retain(|release| names.contains(&format!("{release:?}")));
+    }
+    releases
+}
+
+fn figures(nights: &[Night]) -> String {
+    let columns: [&dyn Fn(&Night) -> bool; 5] = [
+        &|night| night.release == Release::Good,
+        &|night| {
+            night.release == Release::Defective && night.morning.kind != DefectKind::FailedPods
+        },
+        &|night| {
+            night.release == Release::Defective && night.morning.kind == DefectKind::FailedPods
+        },
+        &|night| night.release == Release::StartsNoPod,
+        &|night| night.release == Release::CutsOffApi,
+    ];
+    let mut text =
+        "Good images; defects in workloads; Pods that end Failed; no Pod starts; no Pod \
+        reaches the API server:\n"
+            .to_owned();
+    let mut row = |label: &str, holds: &dyn Fn(&Morning) -> bool| {
+        for is_in_column in columns {
+            let count = nights
+                .iter()
+                .filter(|night| is_in_column(night) && holds(&night.morning))
+                .count();
+            write!(text, "{count:>6}").unwrap();
+        }
+        writeln!(text, "  {label}").unwrap();
+    };
+    row("in all", &|_| true);
+    row("complete", &|morning| morning.has_completed);
+    row("complete, and reboot a node twice", &|morning| {
+        morning.has_completed && morning.max_reboots > 1
+    });
+    row("leave a workload short", &|morning| {
+        !morning.short.is_empty()
+    });
+    row("leave a workload down", &|morning| !morning.down.is_empty());
+    row(
+        "leave a workload short that was whole at the failure",
+        &|morning| !morning.harmed_later.is_empty(),
+    );
+    row("leave a failed node on the image", &|morning| {
+        !morning.stranded.is_empty()
+    });
+    row("break a check", &|morning| !morning.violations.is_empty());
+    text
+}
+
+/// Returns `true` if the night breaks a promise that holds for every cluster.
+fn is_broken(night: &Night, rollback: Rollback) -> bool {
+    let morning = &night.morning;
+    let must_return = match night.release {
+        Release::Good | Release::Defective => false,
+        Release::StartsNoPod => true,
+        // A node on which Pods start passes its verification, so only a rollback takes it back.
+        Release::CutsOffApi => rollback == Rollback::OnFailure,
+    };
+    !morning.violations.is_empty()
+        || (must_return && !morning.stranded.is_empty())
+        || (night.release == Release::Good && morning.has_completed && morning.max_reboots > 1)
+}
+
+#[test]
+fn bad_release_undoes_itself() {
+    let rollback = match variable("ROLLBACK").as_deref() {
+        Some("off") => Rollback::Off,
+        _ => Rollback::OnFailure,
+    };
+    let first = number("SEED").unwrap_or(0);
+    let cases: Vec<(u64, Release)> = (first..first + number("CLUSTERS").unwrap_or(SAMPLE))
+        .flat_map(|seed| {
+            releases(seed)
+                .into_iter()
+                .map(move |release| (seed, release))
+        })
+        .collect();
+    let nights = in_parallel(&cases, |&(seed, release)| {
+        let mut morning = unattended(&Cluster::generate(seed), release, rollback, controllers);
+        if variable("LINES").is_some() || !morning.short.is_empty() {
+            println!(
+                "seed {seed}, {release:?}: completed={} short={:?} stranded={:?}",
+                morning.has_completed, morning.short, morning.stranded
+            );
+        }
+        if variable("STORY").is_some() {
+            for (at, line) in &morning.story {
+                println!("{at:>6} s  {line}");
+            }
+        }
+        morning.story = Vec::new();
+        Night {
+            seed,
+            release,
+            morning,
+        }
+    });
+    let figures = figures(&nights);
+    print!("{figures}");
+    let broken: Vec<String> = nights
+        .iter()
+        .filter(|night| is_broken(night, rollback))
+        .map(|Night { seed, release, morning }| {
+            format!(
+                "MODEL_SEED={seed} MODEL_CLUSTERS=1 MODEL_RELEASE={release:?} MODEL_STORY=1: {:?}, \
+                 stranded: {:?}",
+                morning.violations, morning.stranded
+            )
+        })
+        .collect();
+    assert!(broken.is_empty(), "\n{}", broken.join("\n"));
+    let is_fixed = ["CLUSTERS", "SEED", "ROLLBACK", "RELEASE"]
+        .iter()
+        .all(|name| variable(name).is_none());
+    if is_fixed {
+        insta::assert_snapshot!("unattended", figures);
+    }
+}

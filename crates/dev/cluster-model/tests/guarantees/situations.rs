@@ -1,0 +1,325 @@
+//! The situations in which a bad release has to undo itself, or must not. Each is one scenario with
+//! an expected ending, and all guarantees are checked too.
+//!
+//! A scenario is named `OPERATION/SHAPE/ROLE[/SETTING]`, followed by its disturbances as
+//! `/MOMENT+SECONDS:DISTURBANCE`. The node under test is `w1`, or `cp1` in the control plane.
+
+use cluster_model::{Ending, in_parallel};
+
+use crate::controllers::controllers;
+
+/// An upgrade with the watchdog, of three workers.
+const WATCHED: &str = "WatchedUpgrade/Four/Worker";
+/// The same with `rollbackOnFailure`.
+const ROLLS_BACK: &str = "RollbackUpgrade/Four/Worker";
+
+/// Runs the scenarios, and prints the story of each, which shows if the test fails.
+fn play_all(names: &[String]) -> Vec<Ending> {
+    let endings = in_parallel(names, |name| {
+        Ending::from_scenario(&name.parse().unwrap(), controllers)
+    });
+    for (name, ending) in names.iter().zip(&endings) {
+        println!("{name}\n{ending}");
+        assert_eq!(ending.violations, [""; 0], "{name}");
+    }
+    endings
+}
+
+fn play(name: &str) -> Ending {
+    play_all(&[name.to_owned()]).remove(0)
+}
+
+/// Returns the version that a machine runs, its fallbacks, and whether it is cordoned.
+fn state<'a>(ending: &'a Ending, node: &str) -> (&'a str, u32, bool) {
+    let machine = &ending.machines[node];
+    (&machine.version, machine.fallbacks, machine.is_cordoned)
+}
+
+fn message(ending: &Ending) -> &str {
+    ending.status["message"].as_str().unwrap()
+}
+
+/// Returns the reason that `kubectl get` shows.
+fn reason(ending: &Ending) -> &str {
+    let conditions = ending.status["conditions"].as_array().unwrap();
+    let ready = conditions.iter().find(|found| found["type"] == "Ready");
+    ready.unwrap()["reason"].as_str().unwrap()
+}
+
+fn rollback_phase<'a>(ending: &'a Ending, node: &str) -> &'a serde_json::Value {
+    &ending.status["rollback"]["nodes"][node]["phase"]
+}
+
+mod watchdog {
+    use super::*;
+
+    #[test]
+    fn only_node_recovers_from_dead_operator() {
+        for image in ["ImageStartsNoPod", "ImageCutsOffApi"] {
+            let ending = play(&format!("WatchedUpgrade/Single/ControlPlane/{image}"));
+            assert_eq!(state(&ending, "cp1"), ("v1", 1, false));
+            assert_eq!(reason(&ending), "FellBack");
+        }
+    }
+
+    #[test]
+    fn status_announces_and_confirms_fallback() {
+        let ending = play(&format!("{WATCHED}/ImageFailsVerification"));
+        assert_eq!(state(&ending, "w1"), ("v1", 1, true));
+        let announced = ending.time_of(&["upgrade main", "falls back", "kubectl annotate node w1"]);
+        assert!(announced.is_some());
+        assert!(message(&ending).contains("has fallen back"));
+        assert!(!message(&ending).contains("annotate"));
+        assert_eq!(reason(&ending), "NoNetwork");
+    }
+
+    #[test]
+    fn administrator_keeps_image_with_one_command() {
+        let ending = play(&format!(
+            "{WATCHED}/ImageFailsVerification/Failed+30:KeepImage"
+        ));
+        assert_eq!(state(&ending, "w1"), ("v2", 0, true));
+        assert!(message(&ending).contains("no longer falls back"));
+    }
+
+    #[test]
+    fn pause_or_deletion_causes_no_fallback() {
+        let names: Vec<String> = ["AwaitingReboot+0", "Rebooting+5", "Verifying+0"]
+            .into_iter()
+            .flat_map(|moment| ["Pause", "Delete"].map(|what| format!("{WATCHED}/{moment}:{what}")))
+            .chain([format!(
+                "{WATCHED}/AwaitingReboot+0:Pause/AwaitingReboot+5:PowerCut"
+            )])
+            .chain([format!(
+                "{WATCHED}/AwaitingReboot+0:Delete/AwaitingReboot+30:PowerCut"
+            )])
+            .collect();
+        for ending in play_all(&names) {
+            assert_eq!(ending.machines["w1"].fallbacks, 0);
+        }
+    }
+
+    #[test]
+    fn node_that_failed_before_reboot_keeps_image() {
+        let ending = play(&format!(
+            "{WATCHED}/Running+2:UnevictablePod/Finished+5:PowerCut"
+        ));
+        assert_eq!(ending.status["nodeStatuses"]["w1"]["state"], "NotRebooted");
+        assert_eq!(state(&ending, "w1"), ("v2", 0, true));
+    }
+
+    #[test]
+    fn uncordon_cancels_fallback() {
+        for uncordon in [
+            "Failed+30:Uncordon",
+            "Preflight+0:UncordonOnFailure",
+            "Preflight+0:Cordon/Failed+30:Uncordon",
+        ] {
+            let ending = play(&format!("{WATCHED}/ImageFailsVerification/{uncordon}"));
+            assert_eq!(state(&ending, "w1"), ("v2", 0, false));
+        }
+    }
+
+    #[test]
+    fn new_image_follows_fallback() {
+        let ending = play(&format!("{WATCHED}/ImageStartsNoPod/Failed+2:ChangeImage"));
+        assert_eq!(state(&ending, "w1"), ("v3", 1, false));
+        assert_eq!(ending.status["phase"], "Completed");
+    }
+
+    #[test]
+    fn retry_falls_back_and_reaches_no_other_node() {
+        let ending = play(&format!("{WATCHED}/ImageStartsNoPod/Failed+2:Retry"));
+        assert_eq!(state(&ending, "w1"), ("v1", 2, true));
+        assert_eq!(ending.machines["w2"].reboots, 0);
+    }
+
+    #[test]
+    fn second_server_waits_for_fallback() {
+        let ending =
+            play("WatchedUpgrade/Servers/ControlPlane/ImageFailsVerification/Failed+2:RebootPeer");
+        let fallback = ending.time_of(&["the watchdog of cp1 falls back"]);
+        assert!(fallback.is_some() && fallback < ending.time_of(&["peer claims cp3"]));
+        assert_eq!(ending.machines["cp3"].reboots, 1);
+    }
+
+    // No Job gets a Pod, so neither a rollback nor a new image can run before the fallback.
+    #[test]
+    fn only_server_without_controller_manager_falls_back() {
+        for operation in ["WatchedUpgrade", "RollbackUpgrade"] {
+            let ending = play(&format!(
+                "{operation}/Single/ControlPlane/ImageLacksControllerManager"
+            ));
+            assert_eq!(state(&ending, "cp1"), ("v1", 1, false));
+            assert_eq!(reason(&ending), "MissingComponent");
+        }
+    }
+}
+
+mod rollback {
+    use super::*;
+
+    const BROKEN: &str = "RollbackUpgrade/Four/Worker/ImageBreaksDaemon";
+    /// The same image without the field, which a disturbance sets later.
+    const BROKEN_WITHOUT_FIELD: &str = "WatchedUpgrade/Four/Worker/ImageBreaksDaemon";
+
+    fn assert_rolled_back(ending: &Ending, node: &str) {
+        let machine = &ending.machines[node];
+        assert_eq!((&*machine.version, machine.is_cordoned), ("v1", false));
+        assert_eq!(rollback_phase(ending, node), "RolledBack");
+        assert_eq!(ending.status["phase"], "Failed");
+    }
+
+    #[test]
+    fn failed_node_returns_without_registry() {
+        let ending = play(&format!("{BROKEN}/Failed+0:RegistryOutage"));
+        assert_rolled_back(&ending, "w1");
+        let outage = ending.time_of(&["* RegistryOutage"]).unwrap();
+        assert!(
+            ending
+                .time_of(&["rollback", "creates the reboot Pod"])
+                .unwrap()
+                < outage + 45
+        );
+        assert!(
+            message(&ending).contains("DaemonSet") && !message(&ending).contains("kairos rollback")
+        );
+    }
+
+    #[test]
+    fn fallback_of_boot_loader_becomes_permanent() {
+        let ending = play(&format!("{ROLLS_BACK}/ImageDoesNotBoot"));
+        assert_rolled_back(&ending, "w1");
+    }
+
+    #[test]
+    fn failed_write_is_not_rolled_back() {
+        let ending = play(&format!("{ROLLS_BACK}/Running+0:ContainerFails"));
+        assert_eq!(ending.status["phase"], "Failed");
+        assert!(ending.status["rollback"].is_null());
+    }
+
+    // v2 fails, and so does v3, which has made v2 the previous image.
+    #[test]
+    fn failed_previous_image_is_not_booted() {
+        let ending = play(
+            "CarefulUpgrade/Four/Worker/ImageBreaksDaemon/Failed+2:ContainerFails\
+             /Failed+2:ChangeImage/Failed+30:SetRollback",
+        );
+        assert_eq!(ending.machines["w1"].version, "v3");
+        assert!(message(&ending).contains("The previous image has failed"));
+    }
+
+    #[test]
+    fn closed_window_does_not_delay_rollback() {
+        let ending = play(&format!("{BROKEN}/Failed+0:CloseWindow"));
+        assert_rolled_back(&ending, "w1");
+        let opens = ending.time_of(&["the administrator patches main"]);
+        assert!(ending.time_of(&["rollback", "claims w1"]) < opens);
+    }
+
+    #[test]
+    fn rollback_waits_and_says_why() {
+        for (name, node, reason) in [
+            (format!("{BROKEN}/Failed+0:Pause"), "w1", "Paused"),
+            (format!("{BROKEN}/Failed+0:Protect"), "w1", "do-not-disrupt"),
+            (
+                "RollbackUpgrade/Servers/ControlPlane/ImageBreaksDaemon/Failed+0:PeerNotReady"
+                    .to_owned(),
+                "cp1",
+                "cp3",
+            ),
+        ] {
+            let ending = play(&name);
+            assert!(
+                ending
+                    .time_of(&["upgrade main", "Rolling back", reason])
+                    .is_some()
+            );
+            assert_rolled_back(&ending, node);
+        }
+    }
+
+    #[test]
+    fn pdb_holds_and_rollback_is_not_repeated() {
+        let ending = play(&format!("{BROKEN}/Failed+0:UnevictablePod"));
+        assert_eq!(ending.machines["w1"].reboots, 1);
+        assert_eq!(rollback_phase(&ending, "w1"), "Failed");
+        for cause in ["DaemonSet", "PDB"] {
+            assert!(message(&ending).contains(cause));
+        }
+    }
+
+    #[test]
+    fn watchdog_takes_over_where_no_pod_starts() {
+        for (shape, node) in [("Four/Worker", "w1"), ("Single/ControlPlane", "cp1")] {
+            let ending = play(&format!("RollbackUpgrade/{shape}/ImageStartsNoPod"));
+            assert_rolled_back(&ending, node);
+            assert_eq!(ending.machines[node].reboots, 2);
+        }
+    }
+
+    // The two delays move the start of the rollback across the time of the fallback.
+    #[test]
+    fn race_with_watchdog_ends_on_previous_image() {
+        let names: Vec<String> = (160..=200)
+            .step_by(5)
+            .map(|delay| {
+                format!(
+                    "{ROLLS_BACK}/ImageFailsVerification/Verifying+0:StopUpgradeController\
+                     /Failed+{delay}:Pause"
+                )
+            })
+            .collect();
+        let endings = play_all(&names);
+        for ending in &endings {
+            assert_rolled_back(ending, "w1");
+        }
+        let fallbacks: u32 = endings
+            .iter()
+            .map(|ending| ending.machines["w1"].fallbacks)
+            .sum();
+        assert!((1..9).contains(&fallbacks), "one side always wins");
+    }
+
+    #[test]
+    fn new_image_follows_rollback_at_any_step() {
+        let names = ["Preflight", "Draining", "Running", "Rebooting", "Soaking"]
+            .map(|step| format!("{BROKEN}/Rollback{step}+0:ChangeImage"));
+        for ending in play_all(&names) {
+            assert_eq!(state(&ending, "w1"), ("v3", 0, false));
+            assert_eq!(ending.status["phase"], "Completed");
+        }
+    }
+
+    #[test]
+    fn deletion_during_rollback_leaves_no_cordon() {
+        let names = ["Preflight", "Draining", "Running", "Rebooting"]
+            .map(|step| format!("{BROKEN}/Rollback{step}+0:Delete"));
+        for ending in play_all(&names) {
+            assert!(!ending.machines["w1"].is_cordoned);
+        }
+    }
+
+    #[test]
+    fn late_field_rolls_back() {
+        let ending = play(&format!("{BROKEN_WITHOUT_FIELD}/Finished+30:SetRollback"));
+        assert_rolled_back(&ending, "w1");
+    }
+
+    #[test]
+    fn late_field_leaves_handled_node_alone() {
+        for (first, version) in [
+            ("Uncordon", "v2"),
+            ("LaterUpgrade", "v3"),
+            ("Restore", "v2"),
+            ("Recreate", "v2"),
+        ] {
+            let ending = play(&format!(
+                "{BROKEN_WITHOUT_FIELD}/Finished+5:{first}/Finished+60:SetRollback"
+            ));
+            assert_eq!(ending.machines["w1"].version, version);
+            assert_eq!(ending.time_of(&["rollback", "claims w1"]), None);
+        }
+    }
+}
