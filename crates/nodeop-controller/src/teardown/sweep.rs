@@ -12,6 +12,7 @@ use api_types::conditions::has_finished;
 use api_types::names::ANNOTATION_CORDONED_BY;
 use api_types::nodeop::{NodeOp, NodePhase};
 use api_types::nodeopupgrade::NodeOpUpgrade;
+use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::stored::Stored;
@@ -22,7 +23,7 @@ use crate::annotations::claims::{self, Cordon, Owner, claimed_by, cordoned_by};
 use crate::annotations::marks;
 use crate::annotations::verification::PendingVerification;
 use crate::cleanup::has_finalizer;
-use crate::context::Context;
+use crate::context::{Context, WatchedNodeOp};
 use crate::state::entry::is_in_progress;
 use crate::state::observed::annotation;
 use crate::workloads::claim::{self, Ending};
@@ -116,7 +117,7 @@ fn leftovers(context: &Context) -> BTreeSet<(String, Owner)> {
         };
         let unverified = PendingVerification::from_node(&node)
             .and_then(|pending| Owner::parse(&pending.operation))
-            .filter(|owner| claimed_by(&node).is_none() && !exists_by_name(owner));
+            .filter(|owner| !exists_by_name(owner) && !may_get_image(context, &node));
         let owners = leftover.into_iter().chain(unverified);
         found.extend(owners.map(|owner| (node.name_any(), owner)));
     }
@@ -163,10 +164,21 @@ async fn cancel_fallback(context: &Context, name: &str, owner: &Owner) -> Result
     let is_of_owner = PendingVerification::from_node(&node)
         .and_then(|pending| Owner::parse(&pending.operation))
         .is_some_and(|operation| operation == *owner);
-    if claimed_by(&node).is_none() && is_of_owner {
+    if is_of_owner && !may_get_image(context, &node) {
         marks::keep_image(context, &node).await?;
     }
     Ok(())
+}
+
+/// Returns `true` if an operation has claimed the node and is not being deleted. It may be another
+/// upgrade, which needs the annotation `pending-verification` for its own image.
+fn may_get_image(context: &Context, node: &Node) -> bool {
+    claimed_by(node).is_some_and(|claimant| {
+        let is_deleted = |known: &WatchedNodeOp| {
+            Owner::from_node_op(known) == claimant && known.metadata.deletion_timestamp.is_some()
+        };
+        context.caches.node_ops.find(is_deleted).is_none()
+    })
 }
 
 /// Returns `true` if an upgrade is going to create another NodeOp of this name. That can take long,
