@@ -265,7 +265,15 @@ fn to_rollback_node(entry: &NodeStatus) -> RollbackNode {
             RollbackPhase::Skipped,
             message.map(|message| message.trim_start_matches("Skipped: ")),
         ),
-        (NodePhase::Completed, _) => (RollbackPhase::RolledBack, message),
+        // The drain may have moved a broken Pod to a node that has succeeded, and keeps the image.
+        (NodePhase::Completed, _) => (
+            RollbackPhase::RolledBack,
+            entry
+                .warnings
+                .iter()
+                .find(|warning| warning.reason == NodeReason::WorkloadsNotReady)
+                .map(|warning| warning.message.as_str()),
+        ),
         (NodePhase::Failed, Some(NodeReason::Replaced)) => (RollbackPhase::Skipped, Some(STOPPED)),
         (NodePhase::Failed, _) => (RollbackPhase::Failed, message),
     };

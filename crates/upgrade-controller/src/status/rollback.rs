@@ -149,16 +149,25 @@ fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &RollbackNode) {
             entry
                 .cordon
                 .take_if(|owner| *owner != CordonOwner::Administrator);
-            if entry.has_fallen_back() {
-                format!("The node's fallback is verified and permanent. {NEXT_STEP}")
+            let outcome = if entry.has_fallen_back() {
+                "The node's fallback is verified and permanent."
             } else {
-                format!("The node was rolled back to its previous image. {NEXT_STEP}")
-            }
+                "The node was rolled back to its previous image."
+            };
+            let cordon = entry.cordon.map_or("", |_| " It keeps its earlier cordon.");
+            let damage = remaining_damage(rollback).unwrap_or_default();
+            format!("{outcome}{cordon}{damage} {NEXT_STEP}")
         }
         RollbackPhase::Skipped => format!("The node was not rolled back. {why}{fallback}"),
         RollbackPhase::Failed => format!("The rollback has failed too. {why}{fallback}"),
     };
     entry.message = Some(format!("{}. {state}", failure(entry)));
+}
+
+/// Returns a space and the sentences about the workloads that a rollback has not brought back.
+fn remaining_damage(rollback: &RollbackNode) -> Option<String> {
+    let warning = rollback.message.as_ref()?;
+    Some(format!(" The damage is not over. {warning}"))
 }
 
 /// Returns the cause of a node's failure, without a full stop. Status compaction leaves only a
@@ -256,7 +265,11 @@ fn finished(
         .unwrap_or_default();
     let problem = |phase| rollback.nodes.iter().find(|(_, node)| node.phase == phase);
     let (reason, rest) = match problem(RollbackPhase::Failed).or(problem(RollbackPhase::Skipped)) {
-        None => (Reason::RolledBack, NEXT_STEP.to_owned()),
+        None => {
+            let damage = rollback.nodes.values().find_map(remaining_damage);
+            let rest = format!("{} {NEXT_STEP}", damage.unwrap_or_default());
+            (Reason::RolledBack, rest.trim_start().to_owned())
+        }
         Some((name, node)) => {
             let what = match node.phase {
                 RollbackPhase::Failed => format!("The rollback of {name} has failed too."),

@@ -113,6 +113,22 @@ fn fallback_is_not_described_as_further_rollback() {
 }
 
 #[test]
+fn workload_that_stays_short_is_named() {
+    let mut fixture = started(SPEC);
+    let warning = "{reason: WorkloadsNotReady, message: Deployment web has no Ready Pod.}";
+    fixture.report_rollback(
+        COMPLETED,
+        &format!("b: {{phase: Completed, warnings: [{warning}]}}"),
+    );
+    let expected = "b. The damage is not over. Deployment web has no Ready Pod. Set spec.image";
+    assert!(
+        fixture.message().contains(expected),
+        "{}",
+        fixture.message()
+    );
+}
+
+#[test]
 fn rollback_names_request_of_upgrade() {
     let fixture = started(SPEC);
     let installs = &fixture.node_op.as_ref().unwrap().spec.command[3];
