@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use api_types::agent::{OTHER_BOOT, RebootCode, StepResult};
-use api_types::names::AGENT_CONTAINER;
+use api_types::names::{AGENT_CONTAINER, ANNOTATION_PENDING_VERIFICATION};
 use strum::IntoEnumIterator as _;
 
 use super::*;
@@ -158,6 +158,21 @@ async fn in_the_preflight(log: &mut Log) {
     let claim = json!({"metadata": {"annotations": {ANNOTATION_CLAIMED_BY: "shop/other@uid-9"}}});
     world.patch(&node_path("a"), claim);
     log.record(&mut world, "another operation has the node")
+        .await;
+
+    let mut world = at_step(NodeStep::Preflight, &["a"]).await;
+    let node = world.get(&node_path("a"));
+    let pending = json!({"operation": "shop/other@uid-9", "fallback": {
+        "image": "os:v2", "seconds": 1800, "versions": "", "hasForeignCordon": false,
+        "bootID": node["status"]["nodeInfo"]["bootID"], "time": world.now(),
+    }});
+    let annotations = json!({ANNOTATION_PENDING_VERIFICATION: pending.to_string()});
+    world.patch(
+        &node_path("a"),
+        json!({"metadata": {"annotations": annotations}}),
+    );
+    set_state(&world, "-preflight", "Pending", &pull_fails());
+    log.record(&mut world, "the node is going to fall back")
         .await;
 }
 
