@@ -10,6 +10,7 @@ mod nodes;
 mod plugin;
 mod rollout;
 mod upgrade;
+mod year;
 
 use std::sync::Arc;
 

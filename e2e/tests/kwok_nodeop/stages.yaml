@@ -1,5 +1,6 @@
 # Makes simulated nodes Ready, unless they have the annotation test/down. Pods succeed, except those
 # with the image "hangs", "fails", "slow" or "unpullable". Reboot Pods run until they are deleted.
+# In a namespace whose name starts with "played-", the test itself reports the status of Pods.
 apiVersion: kwok.x-k8s.io/v1alpha1
 kind: Stage
 metadata: {name: node-is-ready}
@@ -36,6 +37,7 @@ spec:
   selector:
     matchExpressions:
     - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
+    - {key: '.metadata.namespace | select(startswith("played-"))', operator: DoesNotExist}
     - {key: .status.startTime, operator: DoesNotExist}
     - {key: '.metadata.labels["kairos.io/preflight"]', operator: Exists}
     - {key: '[.spec.containers[].image] | join(" ")', operator: NotIn, values: ["example.com/os:1.20.0"]}
@@ -77,6 +79,7 @@ spec:
   selector:
     matchExpressions:
     - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
+    - {key: '.metadata.namespace | select(startswith("played-"))', operator: DoesNotExist}
     - {key: .status.startTime, operator: DoesNotExist}
     - {key: '.metadata.labels["kairos.io/preflight"]', operator: DoesNotExist}
     - {key: '[.spec.containers[].image] | join(" ")', operator: NotIn, values: [unpullable, "os:unpullable"]}
@@ -121,6 +124,7 @@ spec:
   selector:
     matchExpressions:
     - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
+    - {key: '.metadata.namespace | select(startswith("played-"))', operator: DoesNotExist}
     - {key: .status.phase, operator: In, values: [Running]}
     - {key: '.metadata.ownerReferences.[].kind', operator: In, values: [Job, NodeOp]}
     - {key: '.metadata.labels["kairos.io/reboot"]', operator: DoesNotExist}
