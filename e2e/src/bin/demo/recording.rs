@@ -17,9 +17,12 @@ const CELL_HEIGHT: f64 = 19.0;
 const MARGIN: f64 = 12.0;
 /// Time without output after which a redraw is complete.
 const QUIET: Duration = Duration::from_millis(40);
-/// However long a scene took, it is shown in this many frames, followed by its result.
-const FRAMES_PER_SCENE: usize = 24;
-const FRAME_TIME: Duration = Duration::from_millis(300);
+/// However long a scene took, its output is shown in at most this many frames, followed by its
+/// result.
+const FRAMES_PER_SCENE: usize = 14;
+const FRAME_TIME: Duration = Duration::from_millis(250);
+/// Time to read a command before its output starts, which may scroll the command out of view.
+const COMMAND_TIME: Duration = Duration::from_millis(2500);
 const RESULT_TIME: Duration = Duration::from_secs(5);
 /// The ANSI colors from black to white. Black is gray, to show on the dark background.
 const PALETTE: [&str; 8] = [
@@ -34,7 +37,23 @@ pub(crate) fn in_terminal(command: &str) -> String {
 /// Some commands on a screen that is empty at first.
 pub(crate) struct Scene {
     terminal: Parser,
-    frames: Vec<Screen>,
+    frames: Vec<Frame>,
+}
+
+/// A screen of a scene.
+enum Frame {
+    /// A command has just been entered.
+    Command(Screen),
+    /// The command has printed something.
+    Output(Screen),
+}
+
+impl Frame {
+    fn screen(&self) -> &Screen {
+        match self {
+            Self::Command(screen) | Self::Output(screen) => screen,
+        }
+    }
 }
 
 impl Scene {
@@ -53,12 +72,15 @@ impl Scene {
     ) -> io::Result<()> {
         self.terminal
             .process(format!("\x1b[34m$ {command}\x1b[m\r\n").as_bytes());
+        self.frames
+            .push(Frame::Command(self.terminal.screen().clone()));
         let mut buffer = vec![0; 8192];
         loop {
             let Ok(length) = timeout(QUIET, output.read(&mut buffer)).await else {
                 let screen = self.terminal.screen();
-                if self.frames.last().map(Screen::contents) != Some(screen.contents()) {
-                    self.frames.push(screen.clone());
+                let last = self.frames.last().map(|frame| frame.screen().contents());
+                if last != Some(screen.contents()) {
+                    self.frames.push(Frame::Output(screen.clone()));
                 }
                 continue;
             };
@@ -71,14 +93,19 @@ impl Scene {
         }
     }
 
-    /// Returns the screens to show, each with its time.
+    /// Returns the screens to show, each with its time: every command, an even sample of the
+    /// output, and the result.
     fn time_lapse(&self) -> impl Iterator<Item = (&Screen, Duration)> {
-        (0..FRAMES_PER_SCENE)
-            .filter_map(|index| {
-                self.frames
-                    .get(index * self.frames.len() / FRAMES_PER_SCENE)
+        let part = |index: usize| index * FRAMES_PER_SCENE / self.frames.len();
+        self.frames
+            .iter()
+            .enumerate()
+            .filter_map(move |(index, frame)| match frame {
+                Frame::Command(screen) => Some((screen, COMMAND_TIME)),
+                Frame::Output(screen) => {
+                    (part(index) != part(index + 1)).then_some((screen, FRAME_TIME))
+                }
             })
-            .map(|screen| (screen, FRAME_TIME))
             .chain([(self.terminal.screen(), RESULT_TIME)])
     }
 }
@@ -167,6 +194,28 @@ fn color(cell: &Cell) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The output of the last command scrolls it out of view at once.
+    #[tokio::test]
+    async fn each_command_stays_long_enough_to_read() {
+        let mut scene = Scene::new();
+        scene.record("apply", &b"created\r\n"[..]).await.unwrap();
+        for _ in 0..10 * FRAMES_PER_SCENE {
+            let screen = scene.terminal.screen().clone();
+            scene.frames.push(Frame::Output(screen));
+        }
+        let table = "row\r\n".repeat(2 * usize::from(ROWS));
+        scene.record("repair", table.as_bytes()).await.unwrap();
+        for command in ["$ apply", "$ repair"] {
+            let time: Duration = scene
+                .time_lapse()
+                .filter(|(screen, _)| screen.contents().trim_end().ends_with(command))
+                .map(|(_, time)| time)
+                .sum();
+            assert!(time >= Duration::from_secs(2), "{command}: {time:?}");
+        }
+        assert!(scene.time_lapse().count() <= FRAMES_PER_SCENE + 3);
+    }
 
     #[tokio::test]
     async fn output_renders_as_in_terminal() {
