@@ -35,8 +35,9 @@ pub(crate) enum Command {
     Images(images::ImagesArguments),
     /// Upgrade nodes to a Kairos image, and watch the upgrade.
     ///
-    /// Creates the NodeOpUpgrade, or edits it. Each of its settings stays unless a flag replaces
-    /// it, except force and allow, which a new image resets.
+    /// Creates the NodeOpUpgrade, or edits it. A new upgrade takes all nodes, one at a time, and
+    /// stops at the first failure. An existing one keeps each setting unless a flag replaces it,
+    /// except force and allow, which a new image resets.
     #[command(after_help = "Examples:
   # Show the node order and any blockers, and check the image, without upgrading
   kubectl kairos upgrade registry.example.com/kairos:v2 --preview
@@ -91,6 +92,8 @@ pub(crate) enum Command {
   kubectl kairos rollback worker-1 worker-2")]
     Rollback(rollback::RollbackArguments),
     /// Run a command on nodes, and print the output of each node.
+    ///
+    /// Without --reboot, the command runs on all nodes at once, and a failure stops no other node.
     #[command(after_help = "Examples:
   # Print the kernel version of every node
   kubectl kairos run -- uname -r
@@ -152,6 +155,25 @@ mod tests {
                 assert!(argument.get_help().is_some(), "{name}");
             }
         }
+    }
+
+    #[test]
+    fn upgrade_help_groups_flags_with_preview_first() {
+        let mut root = Cli::command();
+        let help = root.find_subcommand_mut("upgrade").unwrap().render_help();
+        let help = help.to_string();
+        let positions = [
+            "Options:",
+            "  --preview ",
+            "Rollout:",
+            "  --rollback-on-failure",
+            "Image:",
+            "  --allow ",
+            "Latest release:",
+            "  --latest ",
+        ]
+        .map(|text| help.find(text));
+        assert!(positions[0].is_some() && positions.is_sorted(), "{help}");
     }
 
     #[test]

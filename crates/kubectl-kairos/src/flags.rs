@@ -52,17 +52,14 @@ impl ConnectionFlags {
 /// The flags that control how an operation moves through the nodes.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RolloutFlags {
-    /// Label selector of the nodes, such as `site=a,!canary`. Defaults to all nodes, but an
-    /// existing upgrade keeps its selector.
+    /// Label selector of the nodes, such as `site=a,!canary`.
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// Number of nodes at a time, or a percentage such as 25%; 0 means all. Defaults to 1 for
-    /// `upgrade` and `run --reboot`, and otherwise to 0. Control-plane nodes always reboot one at a
-    /// time.
+    /// Number of nodes at a time, or a percentage such as 25%; 0 means all. Control-plane nodes
+    /// always reboot one at a time.
     #[arg(long, value_name = "NODES")]
     concurrency: Option<String>,
-    /// Start no further node after a failure. Defaults to true for `upgrade` and `run --reboot`,
-    /// and otherwise to false.
+    /// Start no further node after a failure.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     pub stop_on_failure: Option<bool>,

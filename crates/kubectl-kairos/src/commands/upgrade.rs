@@ -84,34 +84,6 @@ pub(crate) struct UpgradeArguments {
     /// osartifact/NAME, to wait for that build and upgrade to the digest that it has pushed.
     #[arg(value_parser = image_argument, required_unless_present = "latest")]
     image: Option<String>,
-    #[command(flatten)]
-    latest: LatestFlags,
-    #[command(flatten)]
-    rollout: RolloutFlags,
-    /// Remove the selector of the upgrade, so that it selects all nodes.
-    #[arg(long, conflicts_with = "selector")]
-    all: bool,
-    #[command(flatten)]
-    pull: PullFlags,
-    /// Also upgrade the recovery system, once the active system of all nodes is verified.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true")]
-    recovery: Option<bool>,
-    /// If the upgrade fails, roll the failed nodes back to their previous image.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true")]
-    rollback_on_failure: Option<bool>,
-    /// Also upgrade matching nodes that join later, for as long as the upgrade exists.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true")]
-    include_new_nodes: Option<bool>,
-    /// Also upgrade nodes that already run the image. The next image resets this.
-    #[arg(long)]
-    force: bool,
-    /// Install the image although the preflight rejects it with this code, such as Downgrade. May
-    /// be repeated. The next image resets this.
-    #[arg(long, value_name = "CODE", value_parser = overridable_check)]
-    allow: Vec<OverridableCheck>,
     /// Show the node order and any blockers without upgrading. One node of each group then pulls
     /// the image and runs the preflight check.
     #[arg(long, conflicts_with = "detach")]
@@ -131,6 +103,35 @@ pub(crate) struct UpgradeArguments {
     detach: bool,
     #[command(flatten)]
     dry_run: DryRunFlags,
+    // A heading applies to the flags that follow it.
+    #[command(flatten, next_help_heading = "Rollout")]
+    rollout: RolloutFlags,
+    /// If the upgrade fails, roll the failed nodes back to their previous image.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    rollback_on_failure: Option<bool>,
+    /// Remove the selector of the upgrade, so that it selects all nodes.
+    #[arg(long, conflicts_with = "selector")]
+    all: bool,
+    /// Also upgrade matching nodes that join later, for as long as the upgrade exists.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    include_new_nodes: Option<bool>,
+    #[command(flatten, next_help_heading = "Image")]
+    pull: PullFlags,
+    /// Also upgrade the recovery system, once the active system of all nodes is verified.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    recovery: Option<bool>,
+    /// Also upgrade nodes that already run the image. The next image resets this.
+    #[arg(long)]
+    force: bool,
+    /// Install the image although the preflight rejects it with this code, such as Downgrade. May
+    /// be repeated. The next image resets this.
+    #[arg(long, value_name = "CODE", value_parser = overridable_check)]
+    allow: Vec<OverridableCheck>,
+    #[command(flatten, next_help_heading = "Latest release")]
+    latest: LatestFlags,
 }
 
 impl UpgradeArguments {
