@@ -496,7 +496,7 @@ spec:
        description: The observed state of the upgrade, overall and per node.
        properties:
         accepted:
-         description: The most recently accepted request, with which the controller compares the spec and the annotation operator.kairos.io/retry.
+         description: Unstable. The most recently accepted request, with which the controller compares the spec and the annotation operator.kairos.io/retry.
          properties:
           deferral:
            description: Why an edit waits for a retry or a new image. Not set if none does.

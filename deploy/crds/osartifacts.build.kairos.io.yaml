@@ -49,7 +49,7 @@ spec:
      description: An OSArtifact builds bootable images (ISO, disk images, network boot files) from a container image, and hands them to exporters.
      properties:
       spec:
-       description: The image to build from, the files to build, and where to put them. Use the fields image and artifacts. The legacy top-level fields still work, but cannot be combined with image or artifacts.
+       description: The image to build from, the files to build, and where to put them. Use the fields image and artifacts. The flat top-level fields work too, but cannot be combined with image or artifacts.
        properties:
         activeDeadlineSeconds:
          description: Seconds that the builder Pod may run before the build fails. If not set, a running step has no timeout; a Pod that cannot make progress fails at the controller's progress deadline.
@@ -448,7 +448,7 @@ spec:
            type: object
          type: object
         arch:
-         description: "CPU architecture of the images: amd64 or arm64. If not set: that of the node that builds. Legacy form of artifacts.arch."
+         description: "CPU architecture of the images: amd64 or arm64. If not set: that of the node that builds. Flat form of artifacts.arch."
          enum:
           - amd64
           - arm64
@@ -555,10 +555,10 @@ spec:
            type: string
          type: object
         azureImage:
-         description: "Build a disk image for Azure: NAME.vhd. Legacy form of artifacts.azureImage."
+         description: "Build a disk image for Azure: NAME.vhd. Flat form of artifacts.azureImage."
          type: boolean
         baseImageDockerfile:
-         description: A Secret with the Dockerfile to build. The default key is "Dockerfile". Legacy form of image.ociSpec.ref.
+         description: A Secret with the Dockerfile to build. The default key is "Dockerfile". Flat form of image.ociSpec.ref.
          properties:
           key:
            description: The key in the Secret.
@@ -572,16 +572,16 @@ spec:
           - name
          type: object
         baseImageName:
-         description: An image to convert to a Kairos image. Ignored if baseImageDockerfile is set. Legacy form of image.buildOptions.baseImage.
+         description: An image to convert to a Kairos image. Ignored if baseImageDockerfile is set. Flat form of image.buildOptions.baseImage.
          maxLength: 1024
          type: string
         bundles:
-         description: Images of bundles whose files are copied over the root file system. Legacy form of artifacts.bundles.
+         description: Images of bundles whose files are copied over the root file system. Flat form of artifacts.bundles.
          items:
           type: string
          type: array
         cloudConfigRef:
-         description: A Secret with the cloud config to include in the images. The default key is "cloud-config.yaml". Legacy form of artifacts.cloudConfigRef.
+         description: A Secret with the cloud config to include in the images. The default key is "cloud-config.yaml". Flat form of artifacts.cloudConfigRef.
          properties:
           key:
            description: The key in the Secret.
@@ -595,10 +595,10 @@ spec:
           - name
          type: object
         cloudImage:
-         description: "Build a raw disk image: NAME.raw. Legacy form of artifacts.cloudImage."
+         description: "Build a raw disk image: NAME.raw. Flat form of artifacts.cloudImage."
          type: boolean
         diskSize:
-         description: "Size of the disk images: a whole number of MiB, or a number with a unit such as \"10Gi\". If not set: as small as possible. Legacy form of artifacts.diskSize."
+         description: "Size of the disk images: a whole number of MiB, or a number with a unit such as \"10Gi\". If not set: as small as possible. Flat form of artifacts.diskSize."
          maxLength: 32
          type: string
          x-kubernetes-validations:
@@ -608,10 +608,10 @@ spec:
         dockerfileTemplateValues:
          additionalProperties:
           type: string
-         description: Values for the Dockerfile template, which take precedence over those in dockerfileTemplateValuesFrom. Legacy form of image.ociSpec.templateValues.
+         description: Values for the Dockerfile template, which take precedence over those in dockerfileTemplateValuesFrom. Flat form of image.ociSpec.templateValues.
          type: object
         dockerfileTemplateValuesFrom:
-         description: A Secret whose entries are values for the Dockerfile template. Legacy form of image.ociSpec.templateValuesFrom.
+         description: A Secret whose entries are values for the Dockerfile template. Flat form of image.ociSpec.templateValuesFrom.
          properties:
           key:
            description: The key in the Secret.
@@ -4329,10 +4329,10 @@ spec:
           type: object
          type: array
         gceImage:
-         description: "Build a disk image for Google Cloud: NAME.gce.tar.gz. Legacy form of artifacts.gceImage."
+         description: "Build a disk image for Google Cloud: NAME.gce.tar.gz. Flat form of artifacts.gceImage."
          type: boolean
         grubConfig:
-         description: A grub.cfg that replaces the ISO's default. Legacy form of artifacts.grubConfig.
+         description: A grub.cfg that replaces the ISO's default. Flat form of artifacts.grubConfig.
          type: string
         image:
          description: "The container image to build from: an existing image, or how to build it."
@@ -4580,7 +4580,7 @@ spec:
            type: string
          type: object
         imageName:
-         description: The container image to build from or, together with baseImageName or baseImageDockerfile, the name of the image that is built from them. Legacy form of image.ref.
+         description: The container image to build from or, together with baseImageName or baseImageDockerfile, the name of the image that is built from them. Flat form of image.ref.
          maxLength: 1024
          type: string
         imagePullSecrets:
@@ -5279,10 +5279,10 @@ spec:
           type: object
          type: array
         iso:
-         description: "Build an ISO: NAME.iso. Legacy form of artifacts.iso."
+         description: "Build an ISO: NAME.iso. Flat form of artifacts.iso."
          type: boolean
         kairosRelease:
-         description: "Changes to /etc/kairos-release: lines of KEY=value, or one word, which becomes the KAIROS_VERSION and KAIROS_RELEASE. Legacy form of artifacts.kairosRelease."
+         description: "Changes to /etc/kairos-release: lines of KEY=value, or one word, which becomes the KAIROS_VERSION and KAIROS_RELEASE. Flat form of artifacts.kairosRelease."
          type: string
         nameOverride:
          description: "Names of the built files without their extension, by format. If not set: the name of the OSArtifact."
@@ -5337,10 +5337,10 @@ spec:
              rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
          type: object
         netboot:
-         description: "Build the files for network boot: NAME-kernel, NAME-initrd and NAME.squashfs. Legacy form of artifacts.netboot."
+         description: "Build the files for network boot: NAME-kernel, NAME-initrd and NAME.squashfs. Flat form of artifacts.netboot."
          type: boolean
         netbootURL:
-         description: URL from which machines download the files for network boot. If set, the iPXE script NAME.ipxe is built too. Legacy form of artifacts.netbootURL.
+         description: URL from which machines download the files for network boot. If set, the iPXE script NAME.ipxe is built too. Flat form of artifacts.netbootURL.
          maxLength: 2048
          type: string
         nodeSelector:
@@ -5349,7 +5349,7 @@ spec:
          description: Labels of the nodes that may build, in addition to the labels that the controller is configured with, which take precedence.
          type: object
         osRelease:
-         description: "Changes to /etc/os-release: lines of KEY=value, or one word, which becomes the IMAGE_ID. Legacy form of artifacts.osRelease."
+         description: "Changes to /etc/os-release: lines of KEY=value, or one word, which becomes the IMAGE_ID. Flat form of artifacts.osRelease."
          type: string
         podAnnotations:
          additionalProperties:
@@ -5707,7 +5707,7 @@ spec:
            type: string
          type: object
         volumeBindings:
-         description: The volumes in spec.volumes that hold the build context and the overlays. Legacy form of image.ociSpec.buildContextVolume, artifacts.overlayISOVolume and artifacts.overlayRootfsVolume.
+         description: The volumes in spec.volumes that hold the build context and the overlays. Flat form of image.ociSpec.buildContextVolume, artifacts.overlayISOVolume and artifacts.overlayRootfsVolume.
          properties:
           buildContext:
            description: Volume with the build context, from which COPY and ADD read.

@@ -3,7 +3,7 @@ apiVersion: operator.kairos.io/v1alpha1
 kind: NodeOpUpgrade
 metadata: {name: canary, namespace: default}
 spec:
-  image: quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1
+  image: quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1
   nodeSelector:
     matchLabels: {canary: "true"}
   minReadySeconds: 3600        # each of these nodes has to be Ready for an hour
@@ -12,7 +12,7 @@ apiVersion: operator.kairos.io/v1alpha1
 kind: NodeOpUpgrade
 metadata: {name: everywhere, namespace: default}
 spec:
-  image: quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1
+  image: quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1
   nodeSelector:
     matchExpressions: [{key: canary, operator: DoesNotExist}]
   concurrency: 20%

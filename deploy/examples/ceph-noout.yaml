@@ -1,7 +1,10 @@
 # Keeps Ceph from moving the data of a node that reboots, during a rollout that sets
 # beforeFirstNode: {cronJob: ceph-set-noout}
 # afterLastNode: {cronJob: ceph-unset-noout}
-# It needs Rook's toolbox, and has not been run with Ceph. See docs/recipes.md.
+# It needs Rook's toolbox, and has not been run with Ceph. Bind the ClusterRole ceph-noout to the
+# ServiceAccount default/ceph-noout, with a RoleBinding in the namespace rook-ceph.
+# While the flag is set, Ceph reports HEALTH_WARN, so a health check for HEALTH_OK would wait forever.
+# If you delete the upgrade during the rollout, the second Job does not run, so unset the flag yourself.
 apiVersion: batch/v1
 kind: CronJob
 metadata: {name: ceph-set-noout, namespace: default}

@@ -1,6 +1,8 @@
 # Silences the alerts that reboots raise, while a rollout runs that sets
 # beforeFirstNode: {cronJob: silence}
 # afterLastNode: {cronJob: unsilence}
+# Set the address of your Alertmanager and the alerts to silence. The silence ends with the rollout, or
+# after four hours. If two rollouts use these CronJobs at once, the first to finish ends both silences.
 apiVersion: batch/v1
 kind: CronJob
 metadata: {name: silence, namespace: default}

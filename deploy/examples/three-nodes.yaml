@@ -1,4 +1,5 @@
-# The upgrade of docs/three-nodes.md. It needs the CronJob in etcd-snapshot.yaml.
+# An upgrade for three k3s servers with etcd and Longhorn. It needs the CronJob in etcd-snapshot.yaml.
+# Without Longhorn, remove the health check and the ClusterRole. Neither has run with the real Longhorn.
 apiVersion: operator.kairos.io/v1alpha1
 kind: NodeOpUpgrade
 metadata: {name: kairos, namespace: default}

@@ -1,6 +1,6 @@
 # Posts the result of a rollout that sets
 # afterLastNode: {cronJob: notify}
-# The Secret `webhook` has the address in its key `url`.
+# The Secret `webhook` has the address in its key `url`. The body is a JSON object with the field `text`.
 apiVersion: batch/v1
 kind: CronJob
 metadata: {name: notify, namespace: default}

@@ -1,4 +1,4 @@
-# Builds your image every Friday, and rolls it out on Sunday if it has changed. See docs/recipes.md.
+# Builds your image every Friday, and rolls it out on Sunday if it has changed. See docs/weekly-rebuild.md.
 # Keep the chart's autoUpdate off: it would follow the tag even if an exporter has failed.
 apiVersion: build.kairos.io/v1alpha2
 kind: OSArtifact

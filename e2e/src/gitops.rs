@@ -1,4 +1,4 @@
-//! Checks the table in docs/reasons.md that says what `kubectl get`, Argo CD and Flux show for each
+//! Checks the table in docs/gitops.md that says what `kubectl get`, Argo CD and Flux show for each
 //! state of an object, with the real tools.
 
 #![allow(
@@ -18,7 +18,7 @@ use crate::assets::{self, Tool};
 use crate::world::World;
 use crate::{chart, wait};
 
-const PAGE: &str = include_str!("../../docs/reasons.md");
+const PAGE: &str = include_str!("../../docs/gitops.md");
 const HEADER: &str = "| state | kinds | `PHASE` and `REASON` | Argo CD | Flux |";
 /// Maximum width of the default columns of `kubectl get`.
 const MAX_WIDTH: usize = 100;

@@ -15,8 +15,9 @@ use e2e::wait::eventually;
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey as _};
 use serde_json::{Value, json};
 
-const MANY_CLUSTERS: &str = include_str!("../../docs/many-clusters.md");
-const RECIPES: &str = include_str!("../../docs/recipes.md");
+const GITOPS: &str = include_str!("../../docs/gitops.md");
+const SECURITY: &str = include_str!("../../SECURITY.md");
+const SIGNED_IMAGE: &str = include_str!("../../deploy/examples/signed-image.yaml");
 const UPGRADE: &str = include_str!("../../deploy/examples/patch-releases.yaml");
 const POLICY: &str = include_str!("../../deploy/examples/verify-signatures.yaml");
 
@@ -128,8 +129,8 @@ async fn renovate_proposes_patch_and_minor_updates() {
         text.replace(r"quay\\.io", &registry)
             .replace("quay.io", &registry)
     };
-    let manager = local(block(MANY_CLUSTERS, "customManagers"));
-    let rules = format!("{{{}}}", local(block(RECIPES, "packageRules")));
+    let manager = local(block(GITOPS, "customManagers"));
+    let rules = format!("{{{}}}", local(block(GITOPS, "packageRules")));
     let mut settings: Value = serde_json::from_str(&manager).unwrap();
     settings["packageRules"] =
         serde_json::from_str::<Value>(&rules).unwrap()["packageRules"].take();
@@ -266,7 +267,7 @@ async fn kyverno_admits_only_signed_images() {
     assert!(
         report
             .to_string()
-            .contains(block(RECIPES, "must be signed").trim()),
+            .contains(block(SECURITY, "must be signed").trim()),
         "{report}"
     );
 }
@@ -274,11 +275,7 @@ async fn kyverno_admits_only_signed_images() {
 /// Runs cosign with the arguments of the exporter in the recipe, and verifies the signature with
 /// the command that the recipe names.
 fn sign_as_the_exporter(fixture: &Fixture, image: &str) {
-    let manifest = RECIPES
-        .split("```")
-        .find(|block| block.contains("name: signed-image"))
-        .unwrap();
-    let artifact: Value = serde_saphyr::from_str(manifest.trim_start_matches("yaml")).unwrap();
+    let artifact: Value = serde_saphyr::from_str(SIGNED_IMAGE).unwrap();
     let container = &artifact["spec"]["exporters"][0]["template"]["spec"]["containers"][0];
     let arguments = container["args"]
         .as_array()
@@ -298,7 +295,7 @@ fn sign_as_the_exporter(fixture: &Fixture, image: &str) {
         .unwrap();
     assert!(output.status.success(), "{output:?}");
     let printed = String::from_utf8_lossy(&output.stderr);
-    for line in block(RECIPES, "The cosign claims").lines() {
+    for line in block(SECURITY, "The cosign claims").lines() {
         assert!(printed.contains(line.trim()), "{printed}");
     }
 }

@@ -18,15 +18,14 @@ mod values;
 
 /// The CRDs for kustomize.
 const CRDS: &str = "deploy/crds";
-const REFERENCE: &str = "docs/reference";
 /// Directories that contain only generated files. Any other file in them is stale.
-const GENERATED_DIRECTORIES: [&str; 2] = [chart::CRDS, REFERENCE];
+const GENERATED_DIRECTORIES: [&str; 1] = [chart::CRDS];
 /// Maximum size of a CRD, in bytes. Client-side `kubectl apply` stores it as
 /// compact JSON, about half as large, in an annotation, and annotations have at most 256 KiB.
 const MAX_CRD_BYTES: usize = 240 * 1024;
 
 /// Write the generated files: CRDs, README of the chart, kustomize components rendered from the
-/// chart, and reference pages.
+/// chart, and the tables of fields in the reference pages.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Write nothing, and fail if a file is out of date.
@@ -114,15 +113,7 @@ fn files(workspace: &Workspace) -> anyhow::Result<Vec<Generated>> {
     let (installed, described): (Vec<Value>, Vec<Value>) = printed_by(workspace, "crds")?;
     let mut files = crd_files(&installed)?;
     files.push(chart::readme(workspace)?);
-    for crd in described {
-        let name = crd["spec"]["names"]["singular"]
-            .as_str()
-            .context("a CRD has no singular name")?;
-        files.push(Generated {
-            path: format!("{REFERENCE}/{name}.md"),
-            content: reference::page(&crd)?,
-        });
-    }
+    files.extend(reference::pages(workspace, &described)?);
     Ok(files)
 }
 

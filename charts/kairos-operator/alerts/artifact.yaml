@@ -1,5 +1,5 @@
 # The chart puts these rules into a PrometheusRule. A Prometheus without its operator can load this
-# file as it is. docs/runbooks explains each alert.
+# file as it is. docs/troubleshooting.md explains each alert.
 #
 # `last_over_time` keeps an alert firing while the controller restarts.
 groups:
@@ -15,4 +15,4 @@ groups:
       description: >-
         The OSArtifact {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }} has
         failed with the reason {{ $labels.reason }}. Its status says what to do.
-      runbook_url: docs/runbooks/artifact.md#kairosartifactbuildfailing
+      runbook_url: docs/troubleshooting.md#kairosartifactbuildfailing

@@ -1,5 +1,5 @@
 # The chart puts these rules into a PrometheusRule. A Prometheus without its operator can load this
-# file as it is. docs/runbooks explains each alert.
+# file as it is. docs/troubleshooting.md explains each alert.
 #
 # If a cluster does not run one of the controllers, and has no `cluster` label, remove the line
 # that asks whether that controller is absent. The chart does so.
@@ -30,7 +30,7 @@ groups:
       description: >-
         Prometheus has had no metrics from {{ or $labels.cluster "the cluster" }} for half an hour. No node was being
         upgraded. The site may be offline.
-      runbook_url: docs/runbooks/controllers.md#silent-cluster
+      runbook_url: docs/troubleshooting.md#kairosclustersilent
   - alert: KairosClusterSilentDuringUpgrade
     expr: >-
       max by (cluster) (last_over_time(cluster:kairos_upgrade_nodes_in_progress:count[7d])) > 0
@@ -43,7 +43,7 @@ groups:
       description: >-
         Prometheus has had no metrics from {{ or $labels.cluster "the cluster" }} for half an hour. The upgrade may have
         cut off the site, so pause it in other clusters.
-      runbook_url: docs/runbooks/controllers.md#silent-cluster
+      runbook_url: docs/troubleshooting.md#kairosclustersilent
   # The last line leaves a silent cluster to the alerts above.
   - alert: KairosControllerDown
     expr: |-
@@ -66,7 +66,7 @@ groups:
       description: >-
         Prometheus has not seen the {{ $labels.controller }} of {{ or $labels.cluster "the cluster" }} for a quarter of
         an hour, although it sees other controllers there.
-      runbook_url: docs/runbooks/controllers.md#down
+      runbook_url: docs/troubleshooting.md#kairoscontrollerdown
   - alert: KairosControllerNoLeader
     expr: max by (cluster, controller) (kairos_leader_election_leading) < 1
     for: 5m
@@ -77,7 +77,7 @@ groups:
       description: >-
         The {{ $labels.controller }} of {{ or $labels.cluster "the cluster" }} runs, but none of its replicas has held the
         Lease for five minutes.
-      runbook_url: docs/runbooks/controllers.md#no-leader
+      runbook_url: docs/troubleshooting.md#kairoscontrollernoleader
   - alert: KairosControllerStalled
     expr: >-
       max by (cluster, controller) (
@@ -96,7 +96,7 @@ groups:
       description: >-
         The {{ $labels.controller }} of {{ or $labels.cluster "the cluster" }} holds its Lease, but its caches have been
         out of sync or its reconciles have been stuck for ten minutes.
-      runbook_url: docs/runbooks/controllers.md#stalled
+      runbook_url: docs/troubleshooting.md#kairoscontrollerstalled
   - alert: KairosControllerFlapping
     expr: >-
       max by (cluster, controller) (
@@ -113,7 +113,7 @@ groups:
       description: >-
         A Pod of the {{ $labels.controller }} of {{ or $labels.cluster "the cluster" }} has restarted or lost its Lease
         about eight times or more in two hours. It may be running out of memory or freezing.
-      runbook_url: docs/runbooks/controllers.md#flapping
+      runbook_url: docs/troubleshooting.md#kairoscontrollerflapping
   - alert: KairosControllerReconcileErrors
     expr: >-
       sum by (cluster, controller, category) (increase(kairos_reconcile_errors_total{category!="not_leader"}[20m])) > 2
@@ -125,7 +125,7 @@ groups:
       description: >-
         Reconciles of the {{ $labels.controller }} of {{ or $labels.cluster "the cluster" }} have failed repeatedly for 15
         minutes. Its log names the objects.
-      runbook_url: docs/runbooks/controllers.md#reconcile-errors
+      runbook_url: docs/troubleshooting.md#kairoscontrollerreconcileerrors
   # Both the nodeop-controller and the upgrade-controller report this state. `last_over_time` bridges
   # a restart, and `unless` ends that at the first progress, so that short waits do not add up. A
   # pre-rollout Job has no timeout, so it counts as blocked after half an hour. Health checks are
@@ -154,4 +154,4 @@ groups:
       description: >-
         {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }} has been
         blocked{{ with $labels.node }} on {{ . }}{{ end }} for half an hour with the reason {{ $labels.reason }}.
-      runbook_url: docs/runbooks/nodeop.md#kairosrolloutblocked
+      runbook_url: docs/troubleshooting.md#kairosrolloutblocked

@@ -1,5 +1,5 @@
 # The chart puts these rules into a PrometheusRule. A Prometheus without its operator can load this
-# file as it is. docs/runbooks explains each alert.
+# file as it is. docs/troubleshooting.md explains each alert.
 #
 # `last_over_time` keeps an alert firing while the controller restarts.
 groups:
@@ -22,7 +22,7 @@ groups:
       description: >-
         The NodeOp {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }} has
         failed{{ with $labels.node }} on {{ . }}{{ end }} with the reason {{ $labels.reason }}. Its status says what to do.
-      runbook_url: docs/runbooks/nodeop.md#kairosoperationfailed
+      runbook_url: docs/troubleshooting.md#kairosoperationfailed
   - alert: KairosRebootOverdue
     expr: >-
       time() - max by (cluster, resource_namespace, name, node) (
@@ -36,4 +36,4 @@ groups:
       description: >-
         The NodeOp {{ $labels.resource_namespace }}/{{ $labels.name }} rebooted {{ $labels.node }} in
         {{ or $labels.cluster "the cluster" }} more than 15 minutes ago, and the node is not Ready in a new boot.
-      runbook_url: docs/runbooks/nodeop.md#kairosrebootoverdue
+      runbook_url: docs/troubleshooting.md#kairosrebootoverdue

@@ -1,5 +1,5 @@
 # The chart puts these rules into a PrometheusRule. A Prometheus without its operator can load this
-# file as it is. docs/runbooks explains each alert.
+# file as it is. docs/troubleshooting.md explains each alert.
 #
 # `last_over_time` keeps an alert firing while the controller restarts.
 groups:
@@ -20,7 +20,7 @@ groups:
       description: >-
         The upgrade {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }} has
         failed{{ with $labels.node }} on {{ . }}{{ end }} with the reason {{ $labels.reason }}. Its status says what to do.
-      runbook_url: docs/runbooks/upgrade.md#kairosupgradefailed
+      runbook_url: docs/troubleshooting.md#kairosupgradefailed
   # The second term is a rollback whose NodeOp the API server rejects.
   - alert: KairosRollbackFailed
     expr: >-
@@ -36,7 +36,7 @@ groups:
       description: >-
         The upgrade {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }} has
         failed, and its rollback was skipped, was rejected or has failed too. Its status has both causes.
-      runbook_url: docs/runbooks/upgrade.md#kairosrollbackfailed
+      runbook_url: docs/troubleshooting.md#kairosrollbackfailed
   - alert: KairosUpgradeStalled
     expr: time() - max by (cluster, resource_namespace, name) (kairos_upgrade_last_progress_timestamp_seconds) > 2700
     for: 5m
@@ -47,7 +47,7 @@ groups:
       description: >-
         No node of the upgrade {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }}
         has finished or moved to another step, although the upgrade is neither paused nor waiting.
-      runbook_url: docs/runbooks/upgrade.md#kairosupgradestalled
+      runbook_url: docs/troubleshooting.md#kairosupgradestalled
   # These series come from kube-state-metrics. The last term is the interval of the schedule. A suspended
   # CronJob has no next time, and raises no alert. Each automatic retry ends KairosUpgradeFailed, so the Job
   # fails from the third failed attempt in a row until an attempt completes.
@@ -71,4 +71,4 @@ groups:
       description: >-
         The CronJob {{ $labels.namespace }}/kairos-auto-update of {{ or $labels.cluster "the cluster" }} has not succeeded
         for three runs, so the nodes may get no new release. The log of its last Pod says why.
-      runbook_url: docs/runbooks/upgrade.md#kairosautoupdatefailing
+      runbook_url: docs/troubleshooting.md#kairosautoupdatefailing

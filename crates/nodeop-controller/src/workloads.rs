@@ -20,7 +20,7 @@
 //! waiting, that is the result. Any other result is discarded, and all workloads are counted.
 //!
 //! An *upgraded* node has completed this operation or an earlier attempt, and has not failed since.
-//! `docs/behavior/rollouts.md` has the same rules for users.
+//! `docs/contributing/drain-rules.md` states the same rules in prose.
 //!
 //! May use `observe` and what it uses.
 

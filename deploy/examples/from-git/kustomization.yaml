@@ -1,4 +1,4 @@
-# A NodeOp whose name ends in a hash of its script. See docs/nodeop.md.
+# A NodeOp whose name ends in a hash of its script. See docs/gitops.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: default

@@ -1,4 +1,5 @@
-//! Builds a converted base image and a thin image on top of it, as docs/osartifacts.md advises.
+//! Builds a converted base image and a thin image on top of it, as
+//! docs/reference/osartifact.md advises.
 
 use serde_json::{Value, json};
 

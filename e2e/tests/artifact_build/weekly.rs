@@ -121,7 +121,7 @@ fn manifest() -> String {
     })
 }
 
-/// Runs the commands of docs/recipes.md.
+/// Runs the commands of docs/weekly-rebuild.md.
 async fn set_up(site: &Site) {
     let plugin = operator::controller_image(operator::PLUGIN).unwrap();
     site.nodes.images().put(PLUGIN_IMAGE, plugin).unwrap();

@@ -139,23 +139,18 @@ impl Fixture {
         .await;
     }
 
-    /// Uninstalls the chart with the command in its README.
+    /// Uninstalls the chart with the command in docs/uninstall.md.
     pub(crate) async fn uninstall(&self) {
-        let readme = std::fs::read_to_string(chart::directory().join("README.md")).unwrap();
-        let command = readme
-            .lines()
-            .find(|line| line.starts_with("helm uninstall "))
-            .unwrap();
-        let arguments: Vec<&str> = command.split(' ').skip(1).collect();
+        let command = uninstall_step("helm uninstall ");
+        let arguments: Vec<&str> = command.split_whitespace().skip(1).collect();
         self.helm(&arguments).await.assert_success();
     }
 
-    /// Runs the last commands in the README of the chart, as a user would copy them into a shell.
-    pub(crate) async fn follow_readme(&self) {
-        let readme = std::fs::read_to_string(chart::directory().join("README.md")).unwrap();
-        let (_, last_block) = readme.rsplit_once("```sh\n").unwrap();
-        let (commands, _) = last_block.split_once("```").unwrap();
-        assert!(commands.contains("kubectl uncordon"), "{commands}");
+    /// Releases the nodes and deletes the CRDs, with the commands in docs/uninstall.md.
+    pub(crate) async fn remove_leftovers(&self) {
+        let commands = ["kubectl uncordon", "finalizers"]
+            .map(uninstall_step)
+            .concat();
         let kubectl: PathBuf = assets::tool(Tool::Kubectl).unwrap();
         let path = std::env::var("PATH").unwrap();
         let directory = kubectl.parent().unwrap().display();
@@ -320,6 +315,17 @@ impl Fixture {
             expected.difference(&now)
         );
     }
+}
+
+/// Returns the block of commands in docs/uninstall.md that contains this text.
+fn uninstall_step(text: &str) -> String {
+    std::fs::read_to_string(chart::root().join("docs/uninstall.md"))
+        .unwrap()
+        .split("```")
+        .filter_map(|block| block.strip_prefix("sh\n"))
+        .find(|block| block.contains(text))
+        .unwrap()
+        .to_owned()
 }
 
 /// Objects that remain when the chart is uninstalled.

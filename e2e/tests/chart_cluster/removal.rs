@@ -57,7 +57,7 @@ async fn helm_reinstall_continues_operations() {
     for controller in &controllers {
         controller.kill().unwrap();
     }
-    // As README.md says, the NodeOp keeps its finalizer and the node its cordon.
+    // As docs/uninstall.md says, the NodeOp keeps its finalizer and the node its cordon.
     let left = fixture.node_op(&work).await.unwrap();
     assert!(!left.finalizers().is_empty());
     assert!(fixture.is_cordoned().await);
@@ -79,7 +79,7 @@ async fn helm_reinstall_continues_operations() {
     assert!(!fixture.is_cordoned().await, "the node was not released");
     controller.kill().unwrap();
     fixture.uninstall().await;
-    fixture.follow_readme().await;
+    fixture.remove_leftovers().await;
     nothing_remains(&fixture, namespace, &work).await;
 }
 
@@ -111,7 +111,7 @@ async fn kubectl_delete_waits_for_orphaned_drain() {
         "{}",
         output.text
     );
-    fixture.follow_readme().await;
+    fixture.remove_leftovers().await;
     nothing_remains(&fixture, namespace, &work).await;
 }
 

@@ -55,14 +55,14 @@ async fn with_crds(fixture: &Fixture) -> Shell {
     shell
 }
 
-/// Flux must undo neither the pause from the runbook nor the protection of built files.
+/// Flux must undo neither the pause from the guide nor the protection of built files.
 #[tokio::test]
 async fn flux_keeps_manual_edits() {
     let fixture = Fixture::new().await;
     let shell = with_crds(&fixture).await;
     objects(&shell).await;
     for (page, word) in [
-        ("docs/runbooks/upgrade.md", "paused"),
+        ("docs/gitops.md", "paused"),
         ("docs/osartifacts.md", "retain"),
     ] {
         shell

@@ -4,6 +4,7 @@ mod gitops;
 mod migration;
 mod pages;
 mod shell;
+mod uninstall;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -30,45 +31,33 @@ const PAGES: &[&str] = &[
     "docs/registries.md",
     "docs/one-node.md",
     "docs/auto-update.md",
-    "docs/three-nodes.md",
     "docs/k0s.md",
-    "docs/many-clusters.md",
     "docs/nodeop.md",
-    "docs/behavior/nodeop.md",
+    "docs/reference/nodeop.md",
     "docs/upgrade.md",
-    "docs/behavior/nodeopupgrade.md",
+    "docs/reference/nodeopupgrade.md",
     "docs/how-upgrades-work.md",
-    "docs/workloads.md",
+    "docs/drains.md",
     "docs/images.md",
-    "docs/behavior/images.md",
+    "docs/kubernetes-version.md",
     "docs/rollback.md",
-    "docs/behavior/rollback.md",
-    "docs/backups.md",
     "docs/rollouts.md",
-    "docs/behavior/rollouts.md",
-    "docs/labels.md",
-    "docs/behavior/labels.md",
     "docs/tested.md",
     "CONTRIBUTING.md",
     "ARCHITECTURE.md",
     "SECURITY.md",
     "docs/kubectl.md",
+    "docs/labels.md",
     "docs/osartifacts.md",
-    "docs/behavior/osartifact.md",
-    "docs/templates.md",
-    "docs/behavior/templates.md",
-    "docs/recipes.md",
+    "docs/reference/osartifact.md",
+    "docs/weekly-rebuild.md",
     "docs/trusted-boot.md",
-    "docs/behavior/trusted-boot.md",
     "docs/metrics.md",
-    "docs/runbooks/controllers.md",
-    "docs/runbooks/nodeop.md",
-    "docs/runbooks/upgrade.md",
-    "docs/runbooks/artifact.md",
-    "docs/runbooks/labeller.md",
+    "docs/gitops.md",
     "docs/troubleshooting.md",
     "docs/reasons.md",
     "charts/kairos-operator/README.md",
+    "docs/uninstall.md",
 ];
 /// Pages that have their own test, or only repeat what other tests check.
 const OTHER_PAGES: &[&str] = &[
@@ -77,12 +66,20 @@ const OTHER_PAGES: &[&str] = &[
     "docs/guarantees.md",
     "docs/migrate.md",
     "docs/system-upgrade-controller.md",
-    "docs/reference/nodeop.md",
-    "docs/reference/nodeopupgrade.md",
-    "docs/reference/osartifact.md",
 ];
-/// Commands that would break later commands: the prefix of each, and the test that runs it.
-const ELSEWHERE: [(&str, &str); 9] = [
+/// Commands that would break later commands, or need an operation that has finished: the prefix of
+/// each, and the test that runs it.
+const ELSEWHERE: [(&str, &str); 13] = [
+    (
+        "kubectl kairos status kairos --watch",
+        "watch_redraws_terminal_and_logs_to_pipe",
+    ),
+    (
+        "kubectl kairos retry ",
+        "retry_selects_failed_nodes_despite_labels",
+    ),
+    ("kubectl kairos logs kairos", "logs_come_from_own_pods"),
+    ("kubectl kairos logs hello", "logs_come_from_own_pods"),
     (
         "helm install kairos-operator charts/kairos-operator --set artifact.enabled=false",
         "readme_installs_crds_and_monitored_controllers",
@@ -131,8 +128,8 @@ done";
 #[tokio::test]
 async fn documented_commands_and_manifests_work() {
     let fixture = Fixture::new().await;
-    // docs/monitoring.md switches the alerts on, docs/many-clusters.md has manifests of Flux,
-    // Argo CD and k3s, and docs/recipes.md has one of Kyverno.
+    // docs/monitoring.md switches the alerts on, and docs/gitops.md and the examples have
+    // manifests of Flux, Argo CD, k3s and Kyverno.
     for crds in [
         include_str!("../chart_cluster/monitoring.yaml"),
         include_str!("git.yaml"),
@@ -184,7 +181,7 @@ async fn documented_commands_and_manifests_work() {
             match piece {
                 Piece::Manifest(manifest) => {
                     if known.insert(manifest.clone()) {
-                        shell.apply(page, &complete_manifest(&manifest)).await;
+                        shell.apply(page, &complete_manifest(page, &manifest)).await;
                     }
                 }
                 Piece::Commands(commands) => {
@@ -219,17 +216,21 @@ async fn documented_commands_and_manifests_work() {
     assert!(tried > 80, "only {tried} pieces were found");
 }
 
-/// The README installs three controllers, and kube-prometheus-stack has to find them.
+/// The README installs three controllers, which needs no Prometheus Operator. After the command of
+/// the monitoring guide, kube-prometheus-stack has to find them.
 #[tokio::test]
 async fn readme_installs_crds_and_monitored_controllers() {
     let fixture = Fixture::new().await;
-    let monitoring = include_str!("../chart_cluster/monitoring.yaml");
-    fixture.cluster.apply_yaml(monitoring).await.unwrap();
     let shell = Shell::new(&fixture);
     let crds = commands_with("README.md", "deploy/crds");
     let install = commands_with("README.md", "artifact.enabled=false");
     let both = format!("{crds}{} --set crds.install=false", install.trim_end());
     shell.run("README.md", &both).await;
+    let monitoring = include_str!("../chart_cluster/monitoring.yaml");
+    fixture.cluster.apply_yaml(monitoring).await.unwrap();
+    fixture.wait_for_crds().await;
+    let enable = commands_with("docs/monitoring.md", "dashboards.enabled=true");
+    shell.run("docs/monitoring.md", &enable).await;
     // The selectors are the defaults of that chart.
     for objects in [
         "deployments",
@@ -309,14 +310,33 @@ async fn objects(shell: &Shell) {
         .await;
 }
 
-/// Completes a manifest that has only a spec.
-fn complete_manifest(manifest: &str) -> String {
-    if manifest.starts_with("spec:") {
-        let head =
-            "apiVersion: build.kairos.io/v1alpha2\nkind: OSArtifact\nmetadata:\n  name: piece\n";
-        return format!("{head}{manifest}");
-    }
-    manifest.to_owned()
+/// Completes a manifest that has only a part of a spec. The page decides its kind.
+fn complete_manifest(page: &str, manifest: &str) -> String {
+    let Some(fields) = manifest.strip_prefix("spec:\n") else {
+        return manifest.to_owned();
+    };
+    let (version, kind, required) = match page {
+        "docs/osartifacts.md" | "docs/reference/osartifact.md" => {
+            ("build.kairos.io/v1alpha2", "OSArtifact", None)
+        }
+        "docs/nodeop.md" | "docs/reference/nodeop.md" => (
+            "operator.kairos.io/v1alpha1",
+            "NodeOp",
+            Some(("command", "[uname]")),
+        ),
+        _ => (
+            "operator.kairos.io/v1alpha1",
+            "NodeOpUpgrade",
+            Some(("image", "kairos:v1")),
+        ),
+    };
+    let missing = required
+        .filter(|(name, _)| !manifest.contains(&format!("\n  {name}:")))
+        .map(|(name, value)| format!("  {name}: {value}\n"))
+        .unwrap_or_default();
+    format!(
+        "apiVersion: {version}\nkind: {kind}\nmetadata: {{name: piece}}\nspec:\n{missing}{fields}"
+    )
 }
 
 /// Replaces the placeholders in capitals with names from the cluster.
@@ -386,18 +406,17 @@ async fn fill_placeholders(fixture: &Fixture, commands: &str) -> String {
 #[test]
 fn documented_examples_match_deploy() {
     for (page, example) in [
-        ("README.md", "nodeopupgrade"),
+        ("README.md", "sunday-night"),
         ("README.md", "nodeop"),
         ("README.md", "osartifact"),
-        ("docs/three-nodes.md", "three-nodes"),
+        ("docs/auto-update.md", "sunday-night"),
         ("docs/nodeop.md", "nodeop"),
         ("docs/nodeop.md", "nodeop-reboot"),
+        ("docs/nodeop.md", "cloud-config"),
         ("docs/upgrade.md", "nodeopupgrade"),
         ("docs/rollouts.md", "canary"),
         ("docs/osartifacts.md", "osartifact"),
-        ("docs/recipes.md", "cloud-config"),
-        ("docs/recipes.md", "patch-releases"),
-        ("docs/recipes.md", "verify-signatures"),
+        ("docs/gitops.md", "patch-releases"),
         ("docs/trusted-boot.md", "trusted-boot"),
     ] {
         let path = chart::root().join(format!("deploy/examples/{example}.yaml"));
@@ -410,14 +429,7 @@ fn documented_examples_match_deploy() {
 #[test]
 fn no_page_is_left_out() {
     let mut found = BTreeSet::new();
-    for directory in [
-        "",
-        "docs",
-        "docs/behavior",
-        "docs/reference",
-        "docs/runbooks",
-        "charts/kairos-operator",
-    ] {
+    for directory in ["", "docs", "docs/reference", "charts/kairos-operator"] {
         for entry in std::fs::read_dir(chart::root().join(directory)).unwrap() {
             let name = entry.unwrap().file_name().into_string().unwrap();
             if Path::new(&name)

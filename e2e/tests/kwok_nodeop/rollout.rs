@@ -118,9 +118,8 @@ impl Rollout {
             .await
             .unwrap();
         operator::install(&cluster).await.unwrap();
-        let manifests = blocks("yaml\n");
-        let manifest = manifests[0];
-        let rbac = manifests[1];
+        let manifest = manifest_with("maxFailures: 5%");
+        let rbac = manifest_with("kind: ClusterRole\n");
         cluster.apply_yaml(rbac).await.unwrap();
 
         // At 13:00 UTC of the next day, the window in Berlin is closed for some hours.
@@ -262,6 +261,14 @@ fn blocks(prefix: &str) -> Vec<&'static str> {
         .step_by(2)
         .filter_map(|block| block.strip_prefix(prefix))
         .collect()
+}
+
+/// Returns the page's manifest that contains this text.
+fn manifest_with(text: &str) -> &'static str {
+    blocks("yaml\n")
+        .into_iter()
+        .find(|manifest| manifest.contains(text))
+        .unwrap()
 }
 
 /// Atomically replaces the controller's clock file, so that it never reads a partial write.

@@ -1,4 +1,4 @@
-//! Tests the overview and the query of `docs/many-clusters.md` with the series of 200 clusters.
+//! Tests the overview and the query of `docs/gitops.md` with the series of 200 clusters.
 
 use std::fmt::Write as _;
 use std::time::SystemTime;
@@ -12,7 +12,7 @@ use super::prometheus::Prometheus;
 use super::rules::promtool;
 
 const CLUSTERS: usize = 200;
-const PAGE: &str = include_str!("../../../docs/many-clusters.md");
+const PAGE: &str = include_str!("../../../docs/gitops.md");
 
 /// Returns the series of the fleet in the `OpenMetrics` format. The first clusters are special.
 fn series(now: u64) -> String {

@@ -64,7 +64,7 @@ fn every_alert_has_description_and_runbook() {
         assert!(rule.alert.starts_with("Kairos"), "{}", rule.alert);
         let (path, anchor) = rule.annotations["runbook_url"].split_once('#').unwrap();
         let runbook = std::fs::read_to_string(root.join(path)).unwrap();
-        let mut sections = runbook.split("\n## ").skip(1);
+        let mut sections = runbook.split("\n### ").skip(1);
         let explains = |section: &str| {
             let heading = section.lines().next().unwrap_or_default();
             heading.to_lowercase().replace(' ', "-") == anchor && section.contains(&rule.alert)

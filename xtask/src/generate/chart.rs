@@ -16,7 +16,8 @@ pub(super) const CRDS: &str = "charts/kairos-operator/files/crds";
 /// Annotation that keeps an object when the chart is uninstalled.
 const KEEP: &str = "helm.sh/resource-policy";
 
-const README: &str = include_str!("chart-readme.md");
+/// Its links are relative to the chart, so its name keeps the link check away from it.
+const README: &str = include_str!("chart-readme.md.in");
 /// The line of the README template that the table of values replaces.
 const TABLE: &str = "VALUES\n";
 
@@ -43,7 +44,7 @@ pub(super) fn readme(workspace: &Workspace) -> anyhow::Result<Generated> {
     let yaml = fs::read_to_string(workspace.root.join("charts/kairos-operator/values.yaml"))
         .context("failed to read the values of the chart")?;
     let Some((before, after)) = README.split_once(TABLE) else {
-        bail!("xtask/src/generate/chart-readme.md has no line VALUES: put it where the table goes");
+        bail!("xtask/src/generate/chart-readme.md.in needs a line VALUES where the table goes");
     };
     let table = values::table(&yaml)?;
     Ok(Generated {

@@ -1,50 +1,90 @@
-//! Generates the reference pages from the CRD schemas. They contain the same descriptions as
-//! `kubectl explain`, plus defaults and validation rules.
+//! Generates the tables of fields at the end of each kind's reference page. They contain the same
+//! descriptions as `kubectl explain`, plus defaults and limits. The part of a page above [`MARKER`]
+//! is written by hand.
+//!
+//! Each field is described once. A NodeOp shares many fields with an upgrade, so its page only
+//! names those, and a type that several fields use has its table at the first of them.
 
 use std::fmt::Write as _;
+use std::fs;
 
 use anyhow::Context as _;
 use serde_json::{Map, Value};
 
+use super::output::Generated;
+use crate::workspace::Workspace;
+
+const DIRECTORY: &str = "docs/reference";
+/// The line after which a page is generated.
+const MARKER: &str = "<!-- `cargo xtask generate` writes the rest of this page from the CRD. -->\n";
 /// The prefix of the description of a field that is only a controller's bookkeeping.
 const INTERNAL: &str = "Unstable.";
+/// The kind whose page describes the fields that it shares with another kind of its API group.
+const MAIN_KIND: &str = "NodeOpUpgrade";
+/// A longer list of values is left out. The reasons of a node have a page of their own.
+const MAX_ENUM_VALUES: usize = 16;
+const COLUMNS: [&str; 5] = ["field", "type", "default", "limits", "meaning"];
 
-/// Returns the page of a CRD.
-pub(super) fn page(crd: &Value) -> anyhow::Result<String> {
-    let version = &crd["spec"]["versions"][0];
-    let kind = text(&crd["spec"]["names"]["kind"]);
-    let schema = &version["schema"]["openAPIV3Schema"];
-    let mut page = format!(
-        "<!-- Made by `cargo xtask generate` of the schema of {kind}; edits here are lost. -->\n\
-         # {kind}\n\n{}\n\n\
-         `apiVersion: {}/{}`, `kind: {kind}`, namespaced.{}\n",
-        text(&schema["description"]),
-        text(&crd["spec"]["group"]),
-        text(&version["name"]),
-        short_names(&crd["spec"]["names"]),
-    );
-    let rules = rules(schema);
-    if !rules.is_empty() {
-        page.push_str(
-            "\nThe API server rejects a manifest that breaks a rule, \
-             with one of these messages:\n\n",
-        );
-        for rule in rules {
-            writeln!(page, "- {rule}")?;
-        }
+/// Returns the reference pages, with their handwritten parts unchanged.
+pub(super) fn pages(workspace: &Workspace, crds: &[Value]) -> anyhow::Result<Vec<Generated>> {
+    let main = crds.iter().find(|crd| kind_name(crd) == MAIN_KIND);
+    let mut pages = Vec::new();
+    for crd in crds {
+        let path = format!("{DIRECTORY}/{}", file_name(crd));
+        let page = fs::read_to_string(workspace.root.join(&path))
+            .with_context(|| format!("failed to read {path}"))?;
+        let (handwritten, _) = page
+            .split_once(MARKER)
+            .with_context(|| format!("{path} has lost this line: {MARKER}"))?;
+        let shared =
+            main.filter(|main| *main != crd && main["spec"]["group"] == crd["spec"]["group"]);
+        let content = format!("{handwritten}{MARKER}{}", fields(crd, shared)?);
+        pages.push(Generated { path, content });
     }
-    for part in ["spec", "status"] {
-        let fields = &schema["properties"][part];
-        write!(page, "\n## {part}\n\n{}\n", text(&fields["description"]))?;
-        table(&mut page, part, fields).with_context(|| format!("{kind}.{part}"))?;
-    }
-    page.push_str(COLUMNS_TEXT);
-    Ok(page)
+    Ok(pages)
 }
 
-const COLUMNS_TEXT: &str = "\nTypes: `[]T` is a list of T, and `map of T` is an object with any \
-    keys. Other types are those of the Kubernetes API. `kubectl explain` does not describe \
-    their fields here, because the CRD would be five times as large.\n";
+fn kind_name(crd: &Value) -> &str {
+    text(&crd["spec"]["names"]["kind"])
+}
+
+fn file_name(crd: &Value) -> String {
+    format!("{}.md", kind_name(crd).to_lowercase())
+}
+
+fn parts(crd: &Value) -> &Value {
+    &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
+}
+
+/// Returns the sections about the fields of a CRD, without those that `shared` has too.
+fn fields(crd: &Value, shared: Option<&Value>) -> anyhow::Result<String> {
+    let mut tables = Tables::default();
+    if let Some(shared) = shared {
+        // Only the links to the other page's tables are needed.
+        tables.file = file_name(shared);
+        for part in ["spec", "status"] {
+            tables.write(part, &parts(shared)[part], None)?;
+        }
+        tables.file.clear();
+        tables.text.clear();
+    }
+    for part in ["spec", "status"] {
+        let object = &parts(crd)[part];
+        write!(
+            tables.text,
+            "\n## {part}\n\n{}\n",
+            text(&object["description"])
+        )?;
+        tables
+            .write(part, object, shared)
+            .with_context(|| format!("{}.{part}", kind_name(crd)))?;
+    }
+    Ok(format!(
+        "{}\nA Kubernetes type has the same fields as in the Kubernetes API.{}\n",
+        tables.text,
+        short_names(&crd["spec"]["names"])
+    ))
+}
 
 fn short_names(names: &Value) -> String {
     let short: Vec<String> = names["shortNames"]
@@ -56,75 +96,136 @@ fn short_names(names: &Value) -> String {
     if short.is_empty() {
         String::new()
     } else {
-        format!(" Short: {}.", short.join(", "))
+        format!(" kubectl also knows this kind as {}.", short.join(", "))
     }
 }
 
-/// Writes the table of an object's fields, followed by the tables of the objects in it.
-fn table(page: &mut String, path: &str, object: &Value) -> anyhow::Result<()> {
-    let fields = object["properties"]
-        .as_object()
-        .context("the schema has no properties")?;
-    let required: Vec<&str> = object["required"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-        .collect();
-    page.push_str(
-        "\n| field | type | default | rules | meaning |\n| --- | --- | --- | --- | --- |\n",
-    );
-    let mut nested = Vec::new();
-    let (internal, public): (Vec<_>, Vec<_>) = fields
-        .iter()
-        .partition(|(_, field)| text(&field["description"]).starts_with(INTERNAL));
-    for (name, field) in public {
-        let (kind, inner) = kind(field);
-        let default = if inner.is_some() && field["default"].is_object() {
-            // The object's own table shows the default of each field.
-            "see its fields".to_owned()
-        } else if let Some(default) = field.get("default") {
-            format!("`{default}`")
-        } else if required.contains(&&**name) {
-            "required".to_owned()
-        } else {
-            "-".to_owned()
-        };
-        let mut sentences = limits(field);
-        sentences.extend(rules(field));
-        let description_text = if sentences.is_empty() {
-            "-".to_owned()
-        } else {
-            sentences.join("; ")
-        };
-        writeln!(
-            page,
-            "| `{name}` | {kind} | {} | {} | {} |",
-            cell(&default),
-            cell(&description_text),
-            cell(text(&field["description"]))
-        )?;
-        if let Some(inner) = inner {
-            nested.push((name, inner));
+/// The tables of a page.
+#[derive(Default)]
+struct Tables<'a> {
+    text: String,
+    /// The file to which links to new tables lead. Empty for links within the page.
+    file: String,
+    /// The fields of each type that has a table, and the link to that table.
+    known: Vec<(&'a Value, String)>,
+}
+
+impl<'a> Tables<'a> {
+    /// Writes the table of an object's fields, followed by the tables of the objects in it. Fields
+    /// that the CRD `shared` has at the same path are only named.
+    fn write(
+        &mut self,
+        path: &str,
+        object: &'a Value,
+        shared: Option<&Value>,
+    ) -> anyhow::Result<()> {
+        let fields = object["properties"]
+            .as_object()
+            .context("the schema has no properties")?;
+        let mut rows = Vec::new();
+        let mut nested = Vec::new();
+        let mut internal = Vec::new();
+        let mut common = Vec::new();
+        for (name, field) in fields {
+            if text(&field["description"]).starts_with(INTERNAL) {
+                internal.push(format!("`{name}`"));
+                continue;
+            }
+            if shared.is_some_and(|shared| parts(shared)[path]["properties"][name] == *field) {
+                common.push(format!("`{name}`"));
+                continue;
+            }
+            let (mut kind, inner) = kind(field);
+            if let Some((suffix, inner)) = inner {
+                let path = format!("{path}.{name}{suffix}");
+                let link = self.link(inner).unwrap_or_else(|| {
+                    let link = format!("{}#{}", self.file, anchor(&path));
+                    self.known.push((&inner["properties"], link.clone()));
+                    nested.push((path, inner));
+                    link
+                });
+                kind = kind.replace("object", &format!("[object]({link})"));
+            }
+            let limits = limits(field).join("; ");
+            let meaning = text(&field["description"]).to_owned();
+            rows.push([
+                format!("`{name}`"),
+                kind,
+                default(object, name),
+                limits,
+                meaning,
+            ]);
         }
+        self.text.push_str(&table(&rows));
+        if let Some(shared) = shared
+            && !common.is_empty()
+        {
+            writeln!(
+                self.text,
+                "\nThese fields are the same as in [a {}]({}#{path}): {}.",
+                kind_name(shared),
+                file_name(shared),
+                common.join(", ")
+            )?;
+        }
+        if !internal.is_empty() {
+            writeln!(
+                self.text,
+                "\nThese fields are internal, and may change in any version: {}.",
+                internal.join(", ")
+            )?;
+        }
+        for (path, inner) in nested {
+            write!(self.text, "\n### {path}\n")?;
+            self.write(&path, inner, None)?;
+        }
+        Ok(())
     }
-    if !internal.is_empty() {
-        let names: Vec<String> = internal
+
+    /// Returns the link to the table of an object with the same fields, if there is one.
+    fn link(&self, object: &Value) -> Option<String> {
+        self.known
             .iter()
-            .map(|(name, _)| format!("`{name}`"))
-            .collect();
-        writeln!(
-            page,
-            "\nInternal fields may change in any version: {}.",
-            names.join(", ")
-        )?;
+            .find(|(fields, _)| **fields == object["properties"])
+            .map(|(_, link)| link.clone())
     }
-    for (name, (suffix, inner)) in nested {
-        let path = format!("{path}.{name}{suffix}");
-        write!(page, "\n### {path}\n")?;
-        table(page, &path, inner)?;
+}
+
+/// Returns the anchor of the heading with this path.
+fn anchor(path: &str) -> String {
+    path.to_lowercase().replace(['.', '[', ']', '*'], "")
+}
+
+/// Returns what applies if a field of an object is not set.
+fn default(object: &Value, name: &str) -> String {
+    let field = &object["properties"][name];
+    let required = object["required"].as_array();
+    match field.get("default") {
+        // The object's own table shows the default of each field.
+        Some(default) if default.is_object() && kind(field).1.is_some() => {
+            "see its fields".to_owned()
+        }
+        Some(default) => format!("`{default}`"),
+        None if required.is_some_and(|names| names.contains(&name.into())) => "required".to_owned(),
+        None => String::new(),
     }
-    Ok(())
+}
+
+/// Returns a Markdown table without the columns that are empty.
+fn table(rows: &[[String; COLUMNS.len()]]) -> String {
+    let used: Vec<usize> = (0..COLUMNS.len())
+        .filter(|&column| rows.iter().any(|row| !row[column].is_empty()))
+        .collect();
+    let head = [
+        COLUMNS.map(str::to_owned),
+        COLUMNS.map(|_| "---".to_owned()),
+    ];
+    let mut table = String::from("\n");
+    for row in head.iter().chain(rows) {
+        let cells: Vec<String> = used.iter().map(|&column| cell(&row[column])).collect();
+        table.extend(["| ", &cells.join(" | "), " |\n"]);
+    }
+    table
 }
 
 /// Returns the type of a field as text. If the field contains objects with described fields, also
@@ -135,7 +236,10 @@ fn kind(field: &Value) -> (String, Option<(&'static str, &Value)>) {
     }
     if let Some(items) = field.get("items") {
         let (kind, inner) = kind(items);
-        return (format!("[]{kind}"), inner.map(|(_, inner)| ("[]", inner)));
+        return (
+            format!("list of {kind}"),
+            inner.map(|(_, inner)| ("[]", inner)),
+        );
     }
     if let Some(values) = field
         .get("additionalProperties")
@@ -170,7 +274,9 @@ fn has_descriptions(fields: &Map<String, Value>) -> bool {
 fn limits(field: &Value) -> Vec<String> {
     let mut limits = Vec::new();
     let inner = field.get("items").unwrap_or(field);
-    if let Some(values) = inner["enum"].as_array() {
+    if let Some(values) = inner["enum"].as_array()
+        && values.len() <= MAX_ENUM_VALUES
+    {
         let values: Vec<String> = values
             .iter()
             .filter(|value| !value.is_null())
@@ -185,18 +291,18 @@ fn limits(field: &Value) -> Vec<String> {
             .collect();
         limits.push(format!("one of {}", values.join(", ")));
     }
-    for (key, label) in [
-        ("minimum", "at least"),
-        ("maximum", "at most"),
-        ("minLength", "characters, at least"),
-        ("maxLength", "characters, at most"),
-        ("minItems", "items, at least"),
-        ("maxItems", "items, at most"),
-        ("maxProperties", "entries, at most"),
-        ("pattern", "matches"),
+    for (key, prefix, unit) in [
+        ("minimum", "at least", ""),
+        ("maximum", "at most", ""),
+        ("minLength", "at least", " characters"),
+        ("maxLength", "at most", " characters"),
+        ("minItems", "at least", " items"),
+        ("maxItems", "at most", " items"),
+        ("maxProperties", "at most", " entries"),
+        ("pattern", "matches", ""),
     ] {
         if let Some(value) = field.get(key) {
-            limits.push(format!("{label} `{}`", format_limit(value)));
+            limits.push(format!("{prefix} `{}`{unit}", format_limit(value)));
         }
     }
     limits
@@ -209,30 +315,6 @@ fn format_limit(value: &Value) -> String {
         (None, Some(number)) => number.to_string(),
         (None, None) => value.to_string(),
     }
-}
-
-/// Returns the messages of the validation rules of this part of the schema. A message is followed
-/// by the fields for which the API server reports it, if its rules name any.
-fn rules(schema: &Value) -> Vec<String> {
-    let rules = schema["x-kubernetes-validations"].as_array();
-    rules
-        .map_or(&[][..], Vec::as_slice)
-        .chunk_by(|one, next| one["message"] == next["message"])
-        .map(|rules| {
-            let message = text(&rules[0]["message"]);
-            let fields: Vec<String> = rules
-                .iter()
-                .filter_map(|rule| rule["fieldPath"].as_str())
-                .map(|path| format!("`{}`", path.trim_start_matches('.')))
-                .collect();
-            if fields.is_empty() {
-                message.to_owned()
-            } else {
-                format!("{message} ({})", fields.join(", "))
-            }
-        })
-        .filter(|message| !message.is_empty())
-        .collect()
 }
 
 fn text(value: &Value) -> &str {
@@ -250,6 +332,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    fn page(crd: &Value) -> anyhow::Result<String> {
+        fields(crd, None)
+    }
 
     fn crd(fields: &Value) -> Value {
         json!({"spec": {
@@ -270,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn row_has_type_default_rules_and_meaning() {
+    fn row_has_limits_but_no_error_message() {
         let page = page(&crd(&json!({
             "size": {"type": "integer", "minimum": 1.0, "description": "How large,\nin units."},
             "mode": {
@@ -285,14 +371,14 @@ mod tests {
         for line in [
             "| `size` | integer | required | at least `1` | How large, in units. |",
             "| `mode` | string | `\"a\"` | one of `a`, `b` | One \\| other. |",
-            "| `when` | string | - | write a time | When. |",
+            "| `when` | string |  |  | When. |",
         ] {
             assert!(
                 page.lines().any(|found| found == line),
                 "{line} is missing in\n{page}"
             );
         }
-        assert!(page.contains("Short: `th`."), "{page}");
+        assert!(page.contains("this kind as `th`."), "{page}");
     }
 
     #[test]
@@ -311,10 +397,32 @@ mod tests {
         let drain = json!({"default": {"force": true}, "properties": {"force": force}});
         let page = page(&crd(&json!({"drain": drain}))).unwrap();
         assert!(
-            page.contains("| `drain` | object | see its fields |"),
+            page.contains("| `drain` | [object](#specdrain) | see its fields |"),
             "{page}"
         );
         assert!(page.contains("| `force` | boolean | `true` |"), "{page}");
+    }
+
+    #[test]
+    fn shared_fields_and_types_are_described_once() {
+        let secret = |description: &str| {
+            let name = json!({"type": "string", "description": "The name of the Secret."});
+            json!({"description": description, "properties": {"name": name}})
+        };
+        let paused = json!({"type": "boolean", "description": "Stops it."});
+        let main = crd(&json!({"paused": paused, "pull": secret("a"), "push": secret("b")}));
+        let own = page(&main).unwrap();
+        assert_eq!(own.matches("The name of the Secret.").count(), 1, "{own}");
+        assert!(own.contains("| `push` | [object](#specpull) |"), "{own}");
+
+        let other = crd(&json!({"paused": paused, "login": secret("c")}));
+        let other = fields(&other, Some(&main)).unwrap();
+        assert!(other.contains("(thing.md#spec): `paused`."), "{other}");
+        assert!(other.contains("[object](thing.md#specpull)"), "{other}");
+        assert!(
+            !other.contains("Stops it.") && !other.contains("Secret"),
+            "{other}"
+        );
     }
 
     #[test]
@@ -329,7 +437,10 @@ mod tests {
             },
         })))
         .unwrap();
-        assert!(page.contains("| `steps` | []object |"), "{page}");
+        assert!(
+            page.contains("| `steps` | list of [object](#specsteps) |"),
+            "{page}"
+        );
         assert!(page.contains("\n### spec.steps[]\n"), "{page}");
         assert!(page.contains("| `pod` | Kubernetes type |"), "{page}");
         assert!(!page.contains("`image`"), "{page}");

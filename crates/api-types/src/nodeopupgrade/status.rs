@@ -94,8 +94,8 @@ pub struct NodeOpUpgradeStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<HistoryEntry>,
 
-    /// The most recently accepted request, with which the controller compares the spec and the
-    /// annotation operator.kairos.io/retry.
+    /// Unstable. The most recently accepted request, with which the controller compares the spec
+    /// and the annotation operator.kairos.io/retry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted: Option<AcceptedRequest>,
 

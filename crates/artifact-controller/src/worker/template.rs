@@ -1,5 +1,5 @@
 //! Renders Dockerfile templates: the text/template of Go, by the crate gotmpl, with string values.
-//! docs/templates.md says what differs from Go.
+//! docs/reference/osartifact.md says what differs from Go.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

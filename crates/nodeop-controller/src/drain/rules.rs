@@ -20,8 +20,8 @@ use crate::workloads::workload::Workload;
 /// The kinds of Pods in a drain before a reboot. The first rule that matches decides.
 ///
 /// Without a reboot, nothing restarts in place: a Pod that an option protects is `Forbidden`, and a
-/// pinned Pod counts as `Movable`. A test checks that the table in `docs/behavior/nodeop.md`
-/// matches the doc comments of these variants.
+/// pinned Pod counts as `Movable`. A test checks that the table in
+/// `docs/contributing/drain-rules.md` matches the doc comments of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumIter, IntoStaticStr)]
 #[cfg_attr(test, derive(strum::EnumMessage))]
 pub(super) enum Rule {

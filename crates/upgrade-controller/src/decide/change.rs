@@ -8,7 +8,7 @@
 //! `status.accepted` stores the spec and the retry annotation that the controller last accepted.
 //! [`Edit`] compares the current spec with the stored spec, and names the most far-reaching
 //! difference. [`Change::classify`] combines that difference with the state of the upgrade.
-//! `docs/behavior/nodeopupgrade.md` shows the outcome as a table.
+//! `docs/decisions/upgrades.md` shows the outcome as a table.
 //!
 //! For example, an upgrade to v2 has finished node `a`, and is rebooting node `b`. If an
 //! administrator raises `concurrency`, the controller patches the NodeOp ([`Change::InPlace`]). If

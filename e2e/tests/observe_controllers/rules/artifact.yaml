@@ -21,6 +21,6 @@ tests:
         summary: An OSArtifact could not be built or exported
         description: >-
           The OSArtifact default/a of site has failed with the reason BuildFailed. Its status says what to do.
-        runbook_url: docs/runbooks/artifact.md#kairosartifactbuildfailing
+        runbook_url: docs/troubleshooting.md#kairosartifactbuildfailing
   - {eval_time: 65m, alertname: KairosArtifactBuildFailing, exp_alerts: *build-failing}
   - {eval_time: 72m, alertname: KairosArtifactBuildFailing}

@@ -27,7 +27,7 @@ tests:
         description: >-
           Prometheus has had no metrics from waiting for half an hour. No node was being upgraded. The site may be
           offline.
-        runbook_url: docs/runbooks/controllers.md#silent-cluster
+        runbook_url: docs/troubleshooting.md#kairosclustersilent
   - eval_time: 70m
     alertname: KairosClusterSilentDuringUpgrade
     exp_alerts: &during-upgrade
@@ -37,7 +37,7 @@ tests:
         description: >-
           Prometheus has had no metrics from upgrading for half an hour. The upgrade may have cut off the site, so
           pause it in other clusters.
-        runbook_url: docs/runbooks/controllers.md#silent-cluster
+        runbook_url: docs/troubleshooting.md#kairosclustersilent
   - {eval_time: 70m, alertname: KairosControllerDown}
   - {eval_time: 33h, alertname: KairosClusterSilent, exp_alerts: *cluster-silent}
   - {eval_time: 33h, alertname: KairosClusterSilentDuringUpgrade, exp_alerts: *during-upgrade}
@@ -77,7 +77,7 @@ tests:
         description: >-
           Prometheus has had no metrics from the cluster for half an hour. No node was being upgraded. The site may be
           offline.
-        runbook_url: docs/runbooks/controllers.md#silent-cluster
+        runbook_url: docs/troubleshooting.md#kairosclustersilent
   - {eval_time: 31m, alertname: KairosControllerDown}
 - name: one controller of a site is down for a day, and no site runs the artifact-controller
   interval: 1m
@@ -96,7 +96,7 @@ tests:
         description: >-
           Prometheus has not seen the upgrade-controller of site for a quarter of an hour, although it sees other
           controllers there.
-        runbook_url: docs/runbooks/controllers.md#down
+        runbook_url: docs/troubleshooting.md#kairoscontrollerdown
   - {eval_time: 60m, alertname: KairosClusterSilent}
   - {eval_time: 24h, alertname: KairosControllerDown, exp_alerts: *controller-down}
   - {eval_time: 1480m, alertname: KairosControllerDown}
@@ -117,7 +117,7 @@ tests:
         description: >-
           Prometheus has not seen the nodeop-controller of the cluster for a quarter of an hour, although it sees
           other controllers there.
-        runbook_url: docs/runbooks/controllers.md#down
+        runbook_url: docs/troubleshooting.md#kairoscontrollerdown
   - {eval_time: 16m, alertname: KairosControllerNoLeader}
 - name: two replicas run, and none leads for a while
   interval: 1m
@@ -135,7 +135,7 @@ tests:
         summary: A controller has no leader
         description: >-
           The nodeop-controller of the cluster runs, but none of its replicas has held the Lease for five minutes.
-        runbook_url: docs/runbooks/controllers.md#no-leader
+        runbook_url: docs/troubleshooting.md#kairoscontrollernoleader
   - {eval_time: 55m, alertname: KairosControllerNoLeader, exp_alerts: *no-leader}
   - {eval_time: 57m, alertname: KairosControllerNoLeader}
 - name: the leader does not start, then loses a watch, then is stuck in a reconcile, beside an idle standby
@@ -159,7 +159,7 @@ tests:
         description: >-
           The nodeop-controller of the cluster holds its Lease, but its caches have been out of sync or its reconciles
           have been stuck for ten minutes.
-        runbook_url: docs/runbooks/controllers.md#stalled
+        runbook_url: docs/troubleshooting.md#kairoscontrollerstalled
   - {eval_time: 25m, alertname: KairosControllerStalled}
   - {eval_time: 42m, alertname: KairosControllerStalled, exp_alerts: *controller-stalled}
   - {eval_time: 55m, alertname: KairosControllerStalled}
@@ -192,14 +192,14 @@ tests:
         description: >-
           A Pod of the upgrade-controller of killed has restarted or lost its Lease about eight times or more in two
           hours. It may be running out of memory or freezing.
-        runbook_url: docs/runbooks/controllers.md#flapping
+        runbook_url: docs/troubleshooting.md#kairoscontrollerflapping
     - exp_labels: {severity: warning, cluster: frozen, controller: upgrade-controller}
       exp_annotations:
         summary: A controller keeps restarting or losing its Lease
         description: >-
           A Pod of the upgrade-controller of frozen has restarted or lost its Lease about eight times or more in two
           hours. It may be running out of memory or freezing.
-        runbook_url: docs/runbooks/controllers.md#flapping
+        runbook_url: docs/troubleshooting.md#kairoscontrollerflapping
   - {eval_time: 100m, alertname: KairosControllerFlapping, exp_alerts: *controller-flapping}
   - {eval_time: 150m, alertname: KairosControllerFlapping}
 - name: a controller fails once, and then again and again
@@ -219,7 +219,7 @@ tests:
         description: >-
           Reconciles of the node-labeller of the cluster have failed repeatedly for 15 minutes. Its log names the
           objects.
-        runbook_url: docs/runbooks/controllers.md#reconcile-errors
+        runbook_url: docs/troubleshooting.md#kairoscontrollerreconcileerrors
   - {eval_time: 105m, alertname: KairosControllerReconcileErrors, exp_alerts: *reconcile-errors}
   - {eval_time: 135m, alertname: KairosControllerReconcileErrors}
 - name: a wrong tag outside the window raises one alert, also across a restart, until it is corrected
@@ -242,7 +242,7 @@ tests:
       exp_annotations:
         summary: An operation needs an administrator
         description: default/a of site has been blocked for half an hour with the reason ImagePullFailed.
-        runbook_url: docs/runbooks/nodeop.md#kairosrolloutblocked
+        runbook_url: docs/troubleshooting.md#kairosrolloutblocked
   - {eval_time: 43m, alertname: KairosRolloutBlocked, exp_alerts: *ImagePullFailed}
   - {eval_time: 60m, alertname: KairosRolloutBlocked, exp_alerts: *ImagePullFailed}
   - {eval_time: 67m, alertname: KairosRolloutBlocked}
@@ -260,7 +260,7 @@ tests:
       exp_annotations:
         summary: An operation needs an administrator
         description: default/a of site has been blocked for half an hour with the reason NoMatchingNodes.
-        runbook_url: docs/runbooks/nodeop.md#kairosrolloutblocked
+        runbook_url: docs/troubleshooting.md#kairosrolloutblocked
   - {eval_time: 60m, alertname: KairosRolloutBlocked, exp_alerts: *NoMatchingNodes}
 - name: the NodeOp of an upgrade is rejected for an hour
   interval: 1m
@@ -275,7 +275,7 @@ tests:
       exp_annotations:
         summary: An operation needs an administrator
         description: default/a of site has been blocked for half an hour with the reason NodeOpRejected.
-        runbook_url: docs/runbooks/nodeop.md#kairosrolloutblocked
+        runbook_url: docs/troubleshooting.md#kairosrolloutblocked
   - {eval_time: 60m, alertname: KairosRolloutBlocked, exp_alerts: *NodeOpRejected}
   - {eval_time: 67m, alertname: KairosRolloutBlocked}
 - name: a health check does not pass, while other operations are paused, queued or wait for a window
@@ -297,7 +297,7 @@ tests:
       exp_annotations:
         summary: An operation needs an administrator
         description: default/a of site has been blocked for half an hour with the reason HealthCheck.
-        runbook_url: docs/runbooks/nodeop.md#kairosrolloutblocked
+        runbook_url: docs/troubleshooting.md#kairosrolloutblocked
   - {eval_time: 60m, alertname: KairosRolloutBlocked, exp_alerts: *HealthCheck}
   - {eval_time: 67m, alertname: KairosRolloutBlocked}
 - name: one drain is blocked while the operation goes on, and another node is queued
@@ -320,7 +320,7 @@ tests:
       exp_annotations:
         summary: An operation needs an administrator
         description: default/a of site has been blocked on worker-1 for half an hour with the reason DrainBlocked.
-        runbook_url: docs/runbooks/nodeop.md#kairosrolloutblocked
+        runbook_url: docs/troubleshooting.md#kairosrolloutblocked
   - {eval_time: 49m, alertname: KairosRolloutBlocked, exp_alerts: *DrainBlocked}
   - {eval_time: 51m, alertname: KairosRolloutBlocked}
 - name: each node waits ten minutes for healthy storage, in its drain or in a health check
@@ -359,7 +359,7 @@ tests:
       exp_annotations:
         summary: An operation needs an administrator
         description: default/a of site has been blocked for half an hour with the reason BeforeFirstNode.
-        runbook_url: docs/runbooks/nodeop.md#kairosrolloutblocked
+        runbook_url: docs/troubleshooting.md#kairosrolloutblocked
   - {eval_time: 80m, alertname: KairosRolloutBlocked, exp_alerts: *BeforeFirstNode}
 - name: a health check waits for a canary, and still fails after its end
   interval: 1m
@@ -377,4 +377,4 @@ tests:
       exp_annotations:
         summary: An operation needs an administrator
         description: default/a of site has been blocked for half an hour with the reason HealthCheck.
-        runbook_url: docs/runbooks/nodeop.md#kairosrolloutblocked
+        runbook_url: docs/troubleshooting.md#kairosrolloutblocked

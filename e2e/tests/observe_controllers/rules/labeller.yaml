@@ -22,14 +22,14 @@ tests:
         description: >-
           worker-1 in site has booted its passive system. Its active system may be broken, and it may boot that one
           next.
-        runbook_url: docs/runbooks/labeller.md#kairosnodenotonactivesystem
+        runbook_url: docs/troubleshooting.md#kairosnodenotonactivesystem
     - exp_labels: {severity: warning, cluster: site, node: worker-2, boot_state: recovery}
       exp_annotations:
         summary: A node runs its passive or recovery system
         description: >-
           worker-2 in site has booted its recovery system. Its active system may be broken, and it may boot that one
           next.
-        runbook_url: docs/runbooks/labeller.md#kairosnodenotonactivesystem
+        runbook_url: docs/troubleshooting.md#kairosnodenotonactivesystem
   - {eval_time: 31m, alertname: KairosNodeNotOnActiveSystem, exp_alerts: *active-system}
   - {eval_time: 10h, alertname: KairosNodeNotOnActiveSystem, exp_alerts: *active-system}
   - {eval_time: 11h, alertname: KairosNodeNotOnActiveSystem}
@@ -49,6 +49,6 @@ tests:
         description: >-
           The labels of worker-1 in the cluster may be stale, because its detection keeps failing. The Events of the
           Node name the cause.
-        runbook_url: docs/runbooks/labeller.md#kairoslabellerfailing
+        runbook_url: docs/troubleshooting.md#kairoslabellerfailing
   - {eval_time: 60m, alertname: KairosLabellerFailing, exp_alerts: *labeller-failing}
   - {eval_time: 70m, alertname: KairosLabellerFailing}

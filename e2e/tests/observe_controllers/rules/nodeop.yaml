@@ -32,13 +32,13 @@ tests:
         description: >-
           The NodeOp default/a of site has failed on worker-1 with the reason CommandFailed. Its status says what to
           do.
-        runbook_url: docs/runbooks/nodeop.md#kairosoperationfailed
+        runbook_url: docs/troubleshooting.md#kairosoperationfailed
     - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: b, reason: BeforeFirstNodeFailed}
       exp_annotations:
         summary: An operation has failed
         description: >-
           The NodeOp default/b of site has failed with the reason BeforeFirstNodeFailed. Its status says what to do.
-        runbook_url: docs/runbooks/nodeop.md#kairosoperationfailed
+        runbook_url: docs/troubleshooting.md#kairosoperationfailed
   - {eval_time: 33m, alertname: KairosOperationFailed, exp_alerts: *operation-failed}
   - {eval_time: 10h, alertname: KairosOperationFailed, exp_alerts: *operation-failed}
   - {eval_time: 11h, alertname: KairosOperationFailed}
@@ -62,6 +62,6 @@ tests:
         description: >-
           The NodeOp default/a rebooted worker-1 in site more than 15 minutes ago, and the node is not Ready in a new
           boot.
-        runbook_url: docs/runbooks/nodeop.md#kairosrebootoverdue
+        runbook_url: docs/troubleshooting.md#kairosrebootoverdue
   - {eval_time: 59m, alertname: KairosRebootOverdue, exp_alerts: *reboot-overdue}
   - {eval_time: 61m, alertname: KairosRebootOverdue}

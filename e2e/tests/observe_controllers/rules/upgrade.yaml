@@ -29,13 +29,13 @@ tests:
         summary: An upgrade has failed
         description: >-
           The upgrade default/a of site has failed on worker-1 with the reason FellBack. Its status says what to do.
-        runbook_url: docs/runbooks/upgrade.md#kairosupgradefailed
+        runbook_url: docs/troubleshooting.md#kairosupgradefailed
     - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: b, reason: BeforeFirstNodeFailed}
       exp_annotations:
         summary: An upgrade has failed
         description: >-
           The upgrade default/b of site has failed with the reason BeforeFirstNodeFailed. Its status says what to do.
-        runbook_url: docs/runbooks/upgrade.md#kairosupgradefailed
+        runbook_url: docs/troubleshooting.md#kairosupgradefailed
   - {eval_time: 33m, alertname: KairosUpgradeFailed, exp_alerts: *upgrade-failed}
   - {eval_time: 10h, alertname: KairosUpgradeFailed, exp_alerts: *upgrade-failed}
   - {eval_time: 11h, alertname: KairosUpgradeFailed}
@@ -65,14 +65,14 @@ tests:
         description: >-
           The upgrade default/failed of site has failed, and its rollback was skipped, was rejected or has failed too.
           Its status has both causes.
-        runbook_url: docs/runbooks/upgrade.md#kairosrollbackfailed
+        runbook_url: docs/troubleshooting.md#kairosrollbackfailed
     - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: rejected}
       exp_annotations:
         summary: A failed node was not rolled back
         description: >-
           The upgrade default/rejected of site has failed, and its rollback was skipped, was rejected or has failed too.
           Its status has both causes.
-        runbook_url: docs/runbooks/upgrade.md#kairosrollbackfailed
+        runbook_url: docs/troubleshooting.md#kairosrollbackfailed
   - {eval_time: 29m, alertname: KairosRollbackFailed, exp_alerts: *rollback-failed}
   - {eval_time: 40m, alertname: KairosRollbackFailed}
 - name: one upgrade makes no progress for 100 minutes, and one makes progress
@@ -93,7 +93,7 @@ tests:
         description: >-
           No node of the upgrade default/a of site has finished or moved to another step, although the upgrade is
           neither paused nor waiting.
-        runbook_url: docs/runbooks/upgrade.md#kairosupgradestalled
+        runbook_url: docs/troubleshooting.md#kairosupgradestalled
   - {eval_time: 99m, alertname: KairosUpgradeStalled, exp_alerts: *upgrade-stalled}
   - {eval_time: 101m, alertname: KairosUpgradeStalled}
 - name: an upgrade waits for its window
@@ -126,7 +126,7 @@ tests:
         description: >-
           The CronJob kairos-operator/kairos-auto-update of site has not succeeded for three runs, so the nodes may get no
           new release. The log of its last Pod says why.
-        runbook_url: docs/runbooks/upgrade.md#kairosautoupdatefailing
+        runbook_url: docs/troubleshooting.md#kairosautoupdatefailing
   - {eval_time: 355m, alertname: KairosAutoUpdateFailing, exp_alerts: *auto-update}
   - {eval_time: 365m, alertname: KairosAutoUpdateFailing}
 - name: an update that has never run counts, unlike a weekly one, a suspended one and another CronJob

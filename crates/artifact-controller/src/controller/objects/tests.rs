@@ -471,7 +471,7 @@ fn exporter_gets_one_attempt_and_pushed_image() {
 
 #[test]
 fn storage_request_matches_guide() {
-    let guide = include_str!("../../../../../docs/osartifacts.md");
+    let guide = include_str!("../../../../../docs/reference/osartifact.md");
     for (spec, row) in [
         ("image: {ociSpec: {inline: FROM a}}", "only an image"),
         (

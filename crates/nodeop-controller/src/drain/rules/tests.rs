@@ -101,7 +101,7 @@ fn open_pdb() -> Given {
 
 #[test]
 fn documented_table_matches_rules() {
-    let page = include_str!("../../../../../docs/behavior/nodeop.md");
+    let page = include_str!("../../../../../docs/contributing/drain-rules.md");
     let documented: Vec<[&str; 4]> = page
         .lines()
         .skip_while(|line| !line.starts_with("| rule | Pod |"))

@@ -1,0 +1,10 @@
+apiVersion: operator.kairos.io/v1alpha1
+kind: NodeOpUpgrade
+metadata: {name: kairos, namespace: default}
+spec:
+  image: quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1
+  rollbackOnFailure: true
+  maintenanceWindows:
+  - schedule: "0 22 * * 0"  # every Sunday at 22:00
+    timeZone: Europe/Berlin
+    duration: 4h
