@@ -12,7 +12,7 @@ use crate::run::{Controllers, run_until};
 use crate::scenario::{MAIN, OLD_IMAGE};
 use crate::script::FIRST_OPERATION;
 use crate::state::history::{entries, has_failed};
-use crate::store::{Kind, items};
+use crate::store::{Kind, items, text};
 use crate::time::Seconds;
 use crate::world::World;
 
@@ -58,6 +58,8 @@ pub struct Morning {
     pub harmed_later: Vec<String>,
     /// The failed nodes that do not run their previous image.
     pub stranded: Vec<String>,
+    /// Whether there are such nodes, and a PDB forbids the eviction of a Pod on each of them.
+    pub is_held_by_pdb: bool,
     /// The highest number of reboots of any machine.
     pub max_reboots: u32,
     /// The classes of all violated guarantees. An upgrade that never finishes is one too.
@@ -100,11 +102,12 @@ pub fn unattended(
     let mut world = world.lock();
     let end = world.upgrade_result(cluster);
     let upgrade = world.store.get(Kind::NodeOpUpgrade, MAIN).unwrap();
-    // G6 allows this wait without a deadline. The image has broken an admission webhook.
-    let is_rejected = items(&upgrade["status"]["conditions"])
+    // G6 allows these waits without a deadline: for an admission webhook that the image has broken,
+    // and for a health check of the user.
+    let may_wait = items(&upgrade["status"]["conditions"])
         .iter()
-        .any(|condition| condition["reason"] == "PodRejected");
-    if end == Some(End::Stuck) && !is_rejected {
+        .any(|condition| matches!(text(&condition["reason"]), "PodRejected" | "HealthCheck"));
+    if end == Some(End::Stuck) && !may_wait {
         let message = world.upgrade_message();
         world.violate("G6 unattended-stuck", message);
     }
@@ -116,6 +119,12 @@ pub fn unattended(
             .map(|&app| world.apps.all[app].name.clone())
             .collect()
     };
+    let stranded: Vec<String> = entries(&upgrade)
+        .filter(|(name, entry)| {
+            has_failed(entry) && world.machines[*name].booted.image != OLD_IMAGE
+        })
+        .map(|(name, _)| name.clone())
+        .collect();
     Morning {
         kind,
         has_completed: end == Some(End::Completed),
@@ -126,12 +135,9 @@ pub fn unattended(
                 .as_ref()
                 .is_some_and(|then| !then.contains(&app))
         }),
-        stranded: entries(&upgrade)
-            .filter(|(name, entry)| {
-                has_failed(entry) && world.machines[*name].booted.image != OLD_IMAGE
-            })
-            .map(|(name, _)| name.clone())
-            .collect(),
+        is_held_by_pdb: !stranded.is_empty()
+            && stranded.iter().all(|node| world.pdb_forbids_drain(node)),
+        stranded,
         max_reboots: world
             .machines
             .values()
@@ -149,6 +155,13 @@ pub fn unattended(
 }
 
 impl World {
+    fn pdb_forbids_drain(&self, node: &str) -> bool {
+        self.store
+            .list(Kind::Pod)
+            .iter()
+            .any(|pod| pod["spec"]["nodeName"] == node && !self.pdb_allows_eviction(pod))
+    }
+
     fn has_failed_attempt(&self) -> bool {
         self.store
             .get(Kind::NodeOp, MAIN)

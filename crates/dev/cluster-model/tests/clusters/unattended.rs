@@ -73,6 +73,9 @@ fn figures(nights: &[Night]) -> String {
     row("leave a failed node on the image", &|morning| {
         !morning.stranded.is_empty()
     });
+    row("leave it there because of a PDB", &|morning| {
+        morning.is_held_by_pdb
+    });
     row("break a check", &|morning| !morning.violations.is_empty());
     text
 }
@@ -84,7 +87,8 @@ fn is_broken(night: &Night, rollback: Rollback) -> bool {
         Release::Good | Release::Defective => false,
         Release::StartsNoPod => true,
         // A node on which Pods start passes its verification, so only a rollback takes it back.
-        Release::CutsOffApi => rollback == Rollback::OnFailure,
+        // That drains the node, and so respects its PDBs.
+        Release::CutsOffApi => rollback == Rollback::OnFailure && !morning.is_held_by_pdb,
     };
     !morning.violations.is_empty()
         || (must_return && !morning.stranded.is_empty())

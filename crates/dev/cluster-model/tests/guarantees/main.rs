@@ -30,7 +30,12 @@ const REGRESSIONS: [&str; 5] = [
 ];
 /// Cases in which a workload is down to one Ready Pod at the claim, which is an exception of G9.
 /// They have to show [`LAST_POD_EVICTED`], which still fails the test in any other case.
-const COINCIDENCES: [&str; 1] = ["Upgrade/Four/Worker/SlowStart/Starting+0:Protect"];
+const COINCIDENCES: [&str; 2] = [
+    "Upgrade/Four/Worker/SlowStart/Starting+0:Protect",
+    // One of the random scenarios. The failed command alone causes it.
+    "Upgrade/Four/Worker/SlowStart/Soaking+2:ShrinkWorkloads/Waiting+0:ContainerFails\
+     /Draining+0:LoseResponse/AwaitingReboot+0:AddPullSecret/Verifying+3:Uncordon",
+];
 const LAST_POD_EVICTED: &str = "G9 last-ready-pod-evicted";
 /// Number of random scenarios, unless `MODEL_TIMES` multiplies it.
 const RANDOM_SCENARIOS: u64 = 60;
