@@ -32,7 +32,7 @@ pub const CONTROLLERS: [(&str, &str); 4] = [
     ("node-labeller", "--detect-image=detect"),
 ];
 
-/// Tasks that the controllers work on.
+/// Tasks that the controllers process.
 pub struct Tasks {
     client: Client,
     namespace: String,

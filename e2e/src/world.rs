@@ -308,7 +308,7 @@ where
         operator::CONTROLLERS.map(end).concat()
     }
 
-    /// Waits until the condition `Progressing` has this reason.
+    /// Waits until the `Progressing` condition has this reason.
     pub async fn reason(&self, name: &str, reason: &str) -> K::Status {
         self.until(name, reason, |status| {
             status

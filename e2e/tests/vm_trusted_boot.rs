@@ -1,6 +1,5 @@
-//! Upgrades a virtual machine with Trusted Boot: OVMF enforces Secure Boot, and the installer of
-//! Kairos has encrypted the disk with a key in swtpm. Only `cargo xtask test
-//! vm` runs it.
+//! Upgrades a virtual machine with Trusted Boot: OVMF enforces Secure Boot, and the Kairos
+//! installer has encrypted the disk with a key in swtpm. Only `cargo xtask test vm` runs it.
 
 use api_types::nodeop::{NodeReason, NodeStatus};
 use e2e::images::{Image, ImageConfig, Store};

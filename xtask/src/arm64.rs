@@ -62,7 +62,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
 fn test_node(workspace: &Workspace, qemu: &Path) -> anyhow::Result<bool> {
     let arm64 = Platform::Arm64;
     println!("not run in the emulator: {NEEDS_REAL_MACHINE}");
-    // A compiler from another source than rustup may be a release behind.
+    // A compiler that was not installed by rustup may be a release behind.
     let status = workspace
         .cargo(["test", "--locked", "--ignore-rust-version", "--tests"])
         .args(["--no-fail-fast", "--target", &arm64.target()])

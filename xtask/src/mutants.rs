@@ -87,7 +87,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
             .args(["mutants", "--config", CONFIG])
             .args(["--in-place", "--iterate", "--output"])
             .arg(&output)
-            // `--shard` would divide what `--iterate` has left, which changes when a run resumes.
+            // Select the mutants by name. `--shard` would split only those that `--iterate` has not
+            // skipped, so a resumed run would get a different shard.
             .args(
                 missed
                     .iter()

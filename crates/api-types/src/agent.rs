@@ -203,7 +203,7 @@ pub fn is_upgrade_command(command: &[String]) -> bool {
     matches!(command, [binary, name, ..] if binary == MOUNTED_AGENT_PATH && name == "upgrade")
 }
 
-/// The result of a step of an upgrade. docs/reasons.md and docs/upgrade.md have the remedies.
+/// The result of a step of an upgrade. docs/reasons.md and docs/upgrade.md describe the remedies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter, EnumString)]
 pub enum UpgradeCode {
     /// Skipped: the node runs the image, and boots it next. In a rollback, that is its previous
@@ -220,7 +220,7 @@ pub enum UpgradeCode {
 
     /// Rejected: the node uses Trusted Boot, and the image has no signed files.
     NoSignedFiles,
-    /// Rejected: the signed files are from another build than the image around them.
+    /// Rejected: the signed files are from a different build than the image around them.
     StaleSignedFiles,
     /// Rejected: the firmware would not start a UKI or the boot loader of the image.
     BadSignature,
@@ -258,9 +258,9 @@ pub enum UpgradeCode {
 
     /// Verified: the node runs the new system.
     Upgraded,
-    /// Not verified: the node runs another system than its active one.
+    /// Not verified: the node runs a system other than its active one.
     FellBack,
-    /// Not verified: the node runs another version or digest than that of the image.
+    /// Not verified: the node runs a different version or digest than the image has.
     WrongVersion,
     /// Not verified: the control-plane node does not reach its gateway.
     NoNetwork,

@@ -2,11 +2,11 @@
 
 // These names come from the Go operator and must stay, because users select by them.
 
-/// Label on Jobs and Pods: the NodeOp that they belong to. A name over 63 characters is cut and
-/// ends in a hash; an annotation with the same key has the full name.
+/// Label on Jobs and Pods: the NodeOp that they belong to. A name over 63 characters is truncated
+/// and ends in a hash; an annotation with the same key has the full name.
 pub const LABEL_NODEOP: &str = "kairos.io/nodeop";
 
-/// Label on Jobs and Pods: the node that they work on, cut like [`LABEL_NODEOP`].
+/// Label on Jobs and Pods: the node that they run on, truncated like [`LABEL_NODEOP`].
 pub const LABEL_NODE: &str = "kairos.io/node";
 
 /// Label on the Pod that reboots a node, with the value [`VALUE_TRUE`].
@@ -18,8 +18,8 @@ pub const LABEL_PREFLIGHT: &str = "kairos.io/preflight";
 /// Label on a NodeOp that a NodeOpUpgrade created: the name of the NodeOpUpgrade.
 pub const LABEL_NODEOPUPGRADE: &str = "nodeopupgrade.kairos.io/name";
 
-/// Label on all objects of a build: the name of the OSArtifact. A name over 63 characters is cut
-/// and ends in a hash; an annotation with the same key has the full name.
+/// Label on all objects of a build: the name of the OSArtifact. A name over 63 characters is
+/// truncated and ends in a hash; an annotation with the same key has the full name.
 pub const LABEL_ARTIFACT: &str = "build.kairos.io/artifact";
 
 /// Prefix of annotations on an OSArtifact, set by users: experimental settings for raw disks.
@@ -35,8 +35,8 @@ pub const VALUE_TRUE: &str = "true";
 /// Value of [`LABEL_MANAGED`] that means no.
 pub const VALUE_FALSE: &str = "false";
 
-/// Label on our Jobs and Pods, with the value [`VALUE_TRUE`]. Velero would restore an unfinished or
-/// failed one without its owner, and it would run again unattended.
+/// Label on our Jobs and Pods, with the value [`VALUE_TRUE`]. Without it, Velero would restore an
+/// unfinished or failed one without its owner, and it would run again unattended.
 /// <https://velero.io/docs/main/resource-filtering/#veleroioexclude-from-backuptrue>
 pub const LABEL_EXCLUDE_FROM_BACKUP: &str = "velero.io/exclude-from-backup";
 
@@ -71,8 +71,8 @@ pub const ENV_HOST_DIR: &str = "HOST_DIR";
 /// Environment variable of exporters: the pushed image as `REGISTRY/REPOSITORY@DIGEST`.
 pub const ENV_PUSHED_IMAGE: &str = "PUSHED_IMAGE";
 
-/// Leader election Leases of the Go operator: as its manifests install it, and in the controller's
-/// own namespace. By default, no controller leads while one of them is held.
+/// The Go operator's leader election Lease, both in the namespace that its manifests use and in
+/// this controller's own namespace. By default, no controller leads while one of them is held.
 pub const LEASES_OF_GO_OPERATOR: [&str; 2] =
     ["operator-system/ce9721c3.kairos.io", "ce9721c3.kairos.io"];
 
@@ -86,7 +86,7 @@ pub const ANNOTATION_WORKLOADS: &str = "operator.kairos.io/workloads";
 /// `namespace/name@uid`.
 pub const ANNOTATION_CLAIMED_BY: &str = "operator.kairos.io/claimed-by";
 
-/// Label on a Node while an operation works on it: the name of the NodeOp, cut like
+/// Label on a Node while an operation is processing it: the name of the NodeOp, truncated like
 /// [`LABEL_NODEOP`]. Tools that repair nodes can select by it.
 pub const LABEL_OPERATION: &str = "operator.kairos.io/operation";
 
@@ -119,12 +119,13 @@ pub const ANNOTATION_FINISHED: &str = "operator.kairos.io/finished";
 /// is a [`NextBoot`](crate::next_boot::NextBoot).
 pub const ANNOTATION_NEXT_BOOT: &str = "operator.kairos.io/next-boot";
 
-/// Annotation on a Node: the upgrade, as `namespace/name`, that has failed or was stopped there
-/// after its command had started. The next upgrade verifies the node even if it runs its image.
+/// Annotation on a Node: the upgrade, as `namespace/name`, that failed or was stopped on this node
+/// after its command had started. The next upgrade verifies the node even if the node already runs
+/// the requested image.
 pub const ANNOTATION_UNVERIFIED: &str = "operator.kairos.io/unverified";
 
-/// Annotation on a Node that identifies the system with which an upgrade has failed there. The node
-/// needs repair while it runs that system.
+/// Annotation on a Node that identifies the system that the node was running when its upgrade
+/// failed. The node needs repair while it runs that system.
 pub const ANNOTATION_FAILED_SYSTEM: &str = "operator.kairos.io/failed-system";
 
 /// Annotation on a Node: an upgrade is installing an image there, and has not verified it. While

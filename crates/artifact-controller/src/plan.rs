@@ -59,9 +59,9 @@ pub(crate) enum Source {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Form {
-    /// With `spec.image` and `spec.artifacts`.
+    /// The spec uses `spec.image` and `spec.artifacts`.
     Nested,
-    /// With all fields directly below `spec`.
+    /// All fields are directly below `spec`.
     Legacy,
 }
 

@@ -1,6 +1,6 @@
 //! Builds manifests, selectors, image tags, RBAC rules and the remedies for API errors. Pure.
 //!
-//! May use `output::text`.
+//! This module may depend on `output::text`.
 
 pub(crate) mod explain;
 pub(crate) mod manifest;

@@ -1,6 +1,6 @@
 //! Requests to the API server and to registries: timeouts, lookup, polling, logs and watching.
 //!
-//! May use every directory except `commands`.
+//! This module may depend on every other module except `commands`.
 
 pub(crate) mod approval;
 pub(crate) mod connection;

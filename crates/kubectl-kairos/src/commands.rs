@@ -1,7 +1,7 @@
 //! One module per subcommand. Each has pure functions that render text or build objects, and a
 //! `run` function that makes the API calls.
 //!
-//! May use every other directory.
+//! This module may depend on every other module.
 
 pub(crate) mod download;
 pub(crate) mod images;

@@ -1,6 +1,6 @@
 //! What the statuses of operations and builds, and the Nodes, mean. Pure.
 //!
-//! May use `output::text`.
+//! This module may depend on `output::text`.
 
 pub(crate) mod artifact;
 pub(crate) mod controller;

@@ -150,7 +150,7 @@ fn listening_socket(row: &str) -> Option<Socket> {
 /// What the reads of the socket tables have shown so far. Times are seconds since the first read.
 #[derive(Default)]
 struct History {
-    /// The sockets of the last read, each with the time since which it has been in every read.
+    /// Maps each socket of the last read to the time since which it has been open in every read.
     open: BTreeMap<Socket, u64>,
     /// The ports on which a socket has been closed.
     closed: BTreeSet<u16>,

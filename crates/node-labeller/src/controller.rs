@@ -38,8 +38,8 @@ pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
     let node_changes = cached(watch, writer)
         .inspect({
             let node_removed = Arc::clone(&node_removed);
-            // A `Controller` does not reconcile an object that has left its store, so a sweep has
-            // to cancel the detection of a deleted Node.
+            // A `Controller` does not reconcile an object that has left its store, so the periodic
+            // `sweep` has to cancel the detection of a deleted Node.
             move |event| {
                 if let Ok(watcher::Event::Delete(_) | watcher::Event::InitDone) = event {
                     node_removed.notify_one();

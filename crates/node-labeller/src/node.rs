@@ -25,7 +25,7 @@ const RELABEL_AFTER: SignedDuration = SignedDuration::from_mins(1);
 const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(10);
 const MAX_DOUBLINGS: u32 = 6;
 
-/// Returns the result of a detection, for the record and for metrics.
+/// Returns the result of a detection, for the annotation on the Node and for metrics.
 pub(crate) fn result_of<E>(detected: &Result<Values, E>) -> DetectionResult {
     match detected {
         Ok(values) if values.is_empty() => DetectionResult::NotKairos,
@@ -141,7 +141,7 @@ pub(crate) fn failure_message(node: &Node, cause: &str, own_architecture: &str) 
         format!(" Check that the operator's images are built for linux/{architecture} too.")
     };
     let cause = cause.trim_end_matches('.');
-    // An Event has room for 1 KiB, and the end of the message must not be cut.
+    // An Event has room for 1 KiB, and the end of the message must not be truncated.
     let cause = operator_runtime::names::truncate(cause, 800);
     format!("The labels of this node were not updated: {cause}.{next_step}")
 }

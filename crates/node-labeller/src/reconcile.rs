@@ -26,7 +26,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Advances the detection of one node by one step, and returns when to reconcile it again.
 pub(crate) async fn reconcile(cached: &Node, context: &Context) -> Result<Next> {
     let Some(observed) = observe(context, cached).await? else {
-        // The sweep discards the detection.
+        // The periodic `sweep` discards the detection.
         return Ok(Next::OnChange);
     };
     let action = decide(&observed);
@@ -39,7 +39,7 @@ async fn observe(context: &Context, cached: &Node) -> Result<Option<Observed>> {
     let requests = &context.requests;
     let id = NodeId::from_node(cached);
     let detection = context.detections.get(&id);
-    // A stale Node would cause a second detection, a needless cancellation or a conflict.
+    // A stale Node would cause a second detection, an unnecessary cancellation or a conflict.
     let needs_live_node = match &detection {
         Some(Detection::Admitted | Detection::Finished { .. }) => true,
         Some(Detection::Running { boot_id, .. }) => boot_id != node::boot_id(cached),

@@ -5,7 +5,7 @@
 //! - `repair`: which nodes need repair, according to their cordons and marks.
 //! - `verification`: whether the rollback watchdog of a node may keep its new image.
 //!
-//! May use `context` and what it uses.
+//! This module may depend on `context` and its dependencies.
 
 pub(crate) mod claims;
 pub(crate) mod marks;

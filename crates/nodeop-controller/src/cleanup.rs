@@ -1,6 +1,6 @@
 //! Deletes the Pods that an operation no longer needs, and manages its finalizer.
 //!
-//! May use `annotations` and what it uses.
+//! This module may depend on `annotations` and its dependencies.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! What all reconciles share: the client, the caches, and what this process keeps in memory.
 //!
-//! May use `metrics`, `objects`, `state` and `health`.
+//! This module may depend on `metrics`, `objects`, `state` and `health`.
 
 pub(crate) mod drain_memory_limit;
 pub(crate) mod memory;

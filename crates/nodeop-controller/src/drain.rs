@@ -6,7 +6,7 @@
 //! 4. `evict` sends the evictions in two waves. If none is allowed, `blocked` decides whether that
 //!    needs attention.
 //!
-//! May use `workloads`, `observe` and what they use.
+//! This module may depend on `workloads`, `observe` and their dependencies.
 
 mod blocked;
 mod choose;

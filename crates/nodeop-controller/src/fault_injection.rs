@@ -34,7 +34,7 @@ const THREADS: usize = 2;
 /// Duration of the phase with faults. Everything must then finish within the following duration.
 const TIME_WITH_FAULTS: Duration = Duration::from_mins(15);
 const TIME_WITHOUT_FAULTS: Duration = Duration::from_hours(2);
-/// Time in which the sweep removes what is left after the end.
+/// How long `teardown::sweep` gets to remove leftovers after the operation has ended.
 const TIME_OF_SWEEP: Duration = Duration::from_mins(3);
 const NODES: [&str; 3] = ["cp-1", "cp-2", "worker"];
 

@@ -1,7 +1,7 @@
 //! One node of an operation: a function for each of its steps, the live check before the actions
 //! that cannot be undone, and the rules of the control plane.
 //!
-//! May use `drain`, `workloads`, `observe` and what they use.
+//! This module may depend on `drain`, `workloads`, `observe` and their dependencies.
 
 pub(crate) mod control_plane;
 pub(crate) mod preconditions;

@@ -3,7 +3,7 @@
 //! All Pods are bound to their node by name, so that they also start on cordoned nodes, and
 //! tolerate every taint.
 //!
-//! May use `state`.
+//! This module may depend on `state`.
 
 pub(crate) mod post_rollout;
 
@@ -137,7 +137,7 @@ fn name_of(node_op: &NodeOp, part: &str, work: &str) -> String {
     format!("{}-{}-{hash}", shown(&name), shown(part))
 }
 
-/// Returns a name as the value of a label. A name that is too long is cut and ends in a hash.
+/// Returns a name as the value of a label. A name that is too long is truncated and ends in a hash.
 pub fn label_value(name: &str) -> String {
     cut_with_hash(name, LABEL_VALUE_LENGTH)
 }
@@ -156,7 +156,7 @@ fn metadata(node_op: &NodeOp, node: &str, name: String, purpose: Option<&str>) -
         (LABEL_NODE, node.to_owned()),
     ] {
         let label = label_value(&value);
-        // The annotation has the full text of a label that had to be cut.
+        // The annotation keeps the full value of a label that had to be truncated.
         if label != value {
             annotations.insert(key.to_owned(), value);
         }
@@ -486,8 +486,8 @@ fn image_containers(node_op: &NodeOp, settings: &BuildSettings) -> Vec<Container
 }
 
 /// Returns the variables for what a preflight cannot find out without a ServiceAccount token: the
-/// role of its node, the versions of Kubernetes in the cluster, and whether other nodes take the
-/// Pods of its node.
+/// role of its node, the Kubernetes versions in the cluster, and whether other nodes take the Pods
+/// of its node.
 fn cluster_variables(
     node_op: &NodeOp,
     node: &str,

@@ -2,7 +2,7 @@
 //! upgrade that owns it, the Events of its Pods, whether its Pods are admitted, and which nodes can
 //! take evicted Pods. `reconcile_context` holds what one pass has observed.
 //!
-//! May use `annotations` and what it uses.
+//! This module may depend on `annotations` and its dependencies.
 
 pub(crate) mod admission;
 pub(crate) mod capacity;

@@ -50,7 +50,7 @@ const NODES_AT_ONCE: usize = 16;
 /// Maximum number of passes in one reconcile. Several passes let a node go through consecutive
 /// steps without a requeue.
 const MAX_PASSES: usize = 12;
-/// Maximum number of entries that one pass prunes. Each takes a request.
+/// Maximum number of status entries that one pass prunes. Each takes a request.
 const MAX_PRUNED: usize = 50;
 
 type Entries = BTreeMap<String, NodeStatus>;
@@ -420,7 +420,7 @@ async fn prune_deleted_nodes(context: &Context, node_op: &NodeOp) -> Option<Node
     let mut after = None;
     for name in candidates {
         // Confirm the deletion with the API server. A Node that still exists would get the command
-        // again if it lost its entry.
+        // again if it lost its status entry.
         let entry = before.node_statuses.get(&name)?;
         match claims::read_node(context, &name).await {
             Ok(Some(node)) if claims::is_same_node(&node, entry) => {}
@@ -431,8 +431,8 @@ async fn prune_deleted_nodes(context: &Context, node_op: &NodeOp) -> Option<Node
     after
 }
 
-/// Reconciles all unfinished nodes. An error on one node leaves its entry as it was, and does not
-/// stop the others.
+/// Reconciles all unfinished nodes. An error on one node leaves its status entry as it was, and
+/// does not stop the others.
 async fn reconcile_nodes(pass: &ReconcileContext<'_>, before: &Entries) -> (Entries, Errors) {
     let reconciles: Vec<_> = before
         .iter()
@@ -470,7 +470,7 @@ async fn reconcile_nodes(pass: &ReconcileContext<'_>, before: &Entries) -> (Entr
     (entries, errors)
 }
 
-/// Records the selection in the entries, and forgets nodes that will no longer start.
+/// Records the selection in the status entries, and forgets nodes that will no longer start.
 async fn apply_selection(
     pass: &ReconcileContext<'_>,
     selection: &Selection,
@@ -582,8 +582,8 @@ async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     Ok(AfterPass::Done(Outcome::Finished))
 }
 
-/// Writes to the status why the controller cannot work on the operation, and leaves the entries
-/// unchanged.
+/// Writes to the status why the controller cannot reconcile the operation, and leaves the node
+/// entries unchanged.
 async fn block(
     context: &Context,
     node_op: &NodeOp,

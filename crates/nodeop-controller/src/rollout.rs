@@ -1,7 +1,7 @@
-//! The operation as a whole: which nodes are next, what holds them back, and the status, preview
-//! and Events that say so.
+//! Decides which nodes of an operation start next and what blocks them, and reports this in the
+//! status, the preview and Events.
 //!
-//! May use `node` and what it uses.
+//! This module may depend on `node` and its dependencies.
 
 pub(crate) mod after_last_node;
 pub(crate) mod audit;

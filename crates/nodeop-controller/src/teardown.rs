@@ -1,6 +1,6 @@
 //! Releases the nodes of operations that are being deleted, are gone or have finished.
 //!
-//! May use every other directory.
+//! This module may depend on every other module.
 
 pub(crate) mod deletion;
 pub(crate) mod sweep;

@@ -458,7 +458,7 @@ impl World {
         parse::<Option<NodeOpStatus>>(&status).unwrap_or_default()
     }
 
-    /// Returns the entry of a node.
+    /// Returns the status entry of a node.
     pub(crate) fn entry(&self, node: &str) -> NodeStatus {
         let entry = self.status().node_statuses.remove(node);
         entry.unwrap_or_default()

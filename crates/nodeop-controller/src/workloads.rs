@@ -22,7 +22,7 @@
 //! An *upgraded* node has completed this operation or an earlier attempt, and has not failed since.
 //! `docs/contributing/drain-rules.md` states the same rules in prose.
 //!
-//! May use `observe` and what it uses.
+//! This module may depend on `observe` and its dependencies.
 
 mod after_reboot;
 pub(crate) mod before_command;

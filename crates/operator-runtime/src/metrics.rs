@@ -48,7 +48,7 @@ pub struct Metrics {
 
 impl Metrics {
     /// Returns a registry with the metrics of the shared runtime, all present from the start. The
-    /// label `controller` has the name of the controller.
+    /// `controller` label is set to the controller's name.
     pub fn new(name: &'static str, version: &'static str) -> Self {
         let mut whole = Registry::default();
         let labeled = whole.sub_registry_with_label(("controller".into(), name.into()));

@@ -227,7 +227,8 @@ fn all_nodes(
     nodes
 }
 
-/// Returns the entries that the NodeOp excludes, by name or by UID, because they are done.
+/// Returns the status entries of the nodes that are already done. The NodeOp lists these nodes in
+/// `excludeNodes`, by name or by UID.
 fn done_nodes<'a>(
     entries: &'a BTreeMap<String, NodeStatus>,
     node_op: &'a NodeOp,

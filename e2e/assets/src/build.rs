@@ -26,7 +26,7 @@ const TAGS: &str = "grpcnotrace,notest,netgo,osusergo,no_btrfs,no_zfs,no_devmapp
 pub(super) struct Module {
     /// The directory that contains `go.mod`.
     pub(super) directory: PathBuf,
-    /// The Kubernetes release that the binaries report. Only set for the binaries of Kubernetes.
+    /// The Kubernetes release that the binaries report. Only set for Kubernetes binaries.
     pub(super) kubernetes: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! The binaries of k0s and k3s, which the developer supplies with `--k0s FILE` or `--k3s FILE`.
+//! The k0s and k3s binaries, which the developer supplies with `--k0s FILE` or `--k3s FILE`.
 
 use std::path::PathBuf;
 use std::process::Command;

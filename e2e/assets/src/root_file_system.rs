@@ -13,7 +13,7 @@ use crate::debian;
 /// Debian release of nodes and images.
 const RELEASE: &str = "bookworm";
 /// Debian release of virtual machines. Like Hadron, it has the new mount API of util-linux, and a
-/// systemd with which the installer of Kairos can encrypt a disk.
+/// systemd with which the Kairos installer can encrypt a disk.
 pub const MACHINE_RELEASE: &str = "trixie";
 
 /// The packages that a node needs in addition to the smallest Debian. `kairos-agent` needs the last

@@ -4,8 +4,8 @@
 /// The default Kubernetes version of clusters. conda-forge has prebuilt binaries for it, and it is
 /// compatible with the images in the examples.
 pub const KUBERNETES_VERSION: &str = "v1.34.3";
-/// The version of Kubernetes that the module in `e2e/tools` pins. One nightly test runs it,
-/// with containerd 2, because new images of Kairos contain such versions. Go builds them.
+/// The Kubernetes version that the module in `e2e/tools` pins. One nightly test runs it, with
+/// containerd 2, because new Kairos images contain such versions. Go builds them.
 pub const NEWEST_KUBERNETES: &str = "v1.36.3";
 
 /// The etcd of conda-forge, for machines without apt. It is five times slower under load than

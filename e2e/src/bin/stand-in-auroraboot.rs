@@ -117,7 +117,7 @@ fn unpack_to(call: &Checked, image: &str, target: &str) -> anyhow::Result<()> {
     if flag(call, "--allow-insecure-registries").is_some() {
         copy.push("--src-tls-verify=false".to_owned());
     }
-    // The keychain of Docker finds its config.json in the same way.
+    // Docker's keychain finds its config.json in the same way.
     if let Some(config) = std::env::var_os("DOCKER_CONFIG") {
         copy.push(format!(
             "--src-authfile={}/config.json",

@@ -24,9 +24,10 @@ const PAGE: &str = include_str!("../../../docs/one-node.md");
 const COMMAND: Duration = Duration::from_mins(40);
 /// Environment variable with the file that `cargo xtask image --k3s` writes.
 const INSTALLATION: &str = "KAIROS_E2E_K3S_INSTALLATION";
-/// Differences from an administrator's workstation: ssh gets its own key, `cargo xtask test` has
-/// built the installation bundle, and [`published_images`] replaces quay.io. `ip netns exec`
-/// creates a mount namespace, so the host's /etc/hosts is unchanged.
+/// Shell setup that adapts the documented commands to the test. Unlike on an administrator's
+/// workstation, ssh uses the test's key, `cargo xtask test` has built the installation bundle, and
+/// [`published_images`] replaces quay.io. `ip netns exec` creates a mount namespace, so the host's
+/// /etc/hosts is unchanged.
 const DIFFERENCES: &str = r#"set -e
 [ ! -e hosts ] || mount --bind hosts /etc/hosts
 ssh() { command ssh $SSH_OPTIONS "$@"; }

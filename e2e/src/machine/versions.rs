@@ -4,7 +4,7 @@
 pub(super) const REGISTRY: &str = "10.99.0.1:5000";
 /// The name of the node.
 pub const NODE: &str = "machine";
-/// The version of Kairos that is installed on the machine.
+/// The Kairos version that is installed on the machine.
 pub const INSTALLED: &str = "v3.6.0";
 /// A version that boots.
 pub const NEXT: &str = "v3.7.0";
@@ -17,7 +17,7 @@ pub const LATEST: &str = "v3.10.0";
 /// A version that joins the cluster, but on which no Pod starts.
 pub const STARTS_NO_POD: &str = "v3.11.0";
 
-/// Returns the name of the image of a version.
+/// Returns the image name for a version.
 pub fn image(version: &str) -> String {
     format!("{REGISTRY}/kairos:{version}")
 }

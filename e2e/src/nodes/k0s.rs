@@ -1,4 +1,4 @@
-//! The configuration of k0s on a test node or a virtual machine.
+//! The k0s configuration on a test node or a virtual machine.
 
 use std::net::Ipv4Addr;
 
@@ -11,8 +11,8 @@ use crate::images::PAUSE;
 /// The name under which k0s pulls CoreDNS.
 pub(crate) const COREDNS: &str = "registry.k8s.io/coredns:e2e";
 
-/// The CoreDNS of k0s binds to port 53 with a file capability. Our CoreDNS lacks that capability,
-/// so containerd has to allow unprivileged ports.
+/// The CoreDNS that k0s ships binds to port 53 with a file capability. Our CoreDNS lacks that
+/// capability, so containerd has to allow unprivileged ports.
 const UNPRIVILEGED_PORTS: &str = r#"version = 2
 [plugins."io.containerd.grpc.v1.cri"]
 enable_unprivileged_ports = true

@@ -136,9 +136,9 @@ const BOOT: Duration = Duration::from_mins(30);
 /// How a machine boots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BootMode {
-    /// With GRUB, from a disk that a script has prepared.
+    /// Boots with GRUB from a disk that a script has prepared.
     Grub,
-    /// With Secure Boot and systemd-boot, from a disk that the installer of Kairos has encrypted.
+    /// Boots with Secure Boot and systemd-boot from a disk that the Kairos installer has encrypted.
     TrustedBoot,
 }
 
@@ -711,9 +711,9 @@ fn cloud_config(
     }))
 }
 
-/// Returns the configuration of k3s, whose certificate has the address for the tests. The packaged
-/// components are disabled because the test registry lacks their images, and Debian's CNI plugins
-/// replace flannel.
+/// Returns the k3s configuration. The server certificate includes the address for the tests. The
+/// packaged components are disabled because the test registry lacks their images, and Debian's CNI
+/// plugins replace flannel.
 fn k3s_config(name: &str) -> Value {
     json!({
         "node-name": name,

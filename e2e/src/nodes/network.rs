@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail};
 
 /// Address of the bridge in the control plane's network namespace. It is the gateway of all nodes,
-/// and the address of the servers of the control plane.
+/// and the address of the control-plane servers.
 pub const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 1);
 
 /// Addresses of a machine's own link to the control plane, by which it reaches [`GATEWAY`] also

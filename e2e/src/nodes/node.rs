@@ -335,7 +335,7 @@ fn is_ready(node: &KubernetesNode, boot_id: &str) -> bool {
     has_condition_ready(node) && info.is_some_and(|info| info.boot_id == boot_id)
 }
 
-/// Returns `true` if the Node has the condition Ready.
+/// Returns `true` if the Node has the `Ready` condition.
 pub(super) fn has_condition_ready(node: &KubernetesNode) -> bool {
     node.status
         .iter()

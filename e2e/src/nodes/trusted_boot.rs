@@ -11,7 +11,7 @@ use crate::images::{Image, ImageConfig};
 use crate::supervisor::Process;
 
 const SCRIPT: &str = include_str!("../../assets/machine/trusted-boot.sh");
-/// A cloud config that runs the installer of Kairos when the machine boots from the medium.
+/// A cloud config that runs the Kairos installer when the machine boots from the medium.
 const INSTALL: &str = include_str!("../../assets/machine/install.yaml");
 
 /// Debian packages that the machine's host needs, besides those for any machine.

@@ -195,7 +195,7 @@ async fn recommended_policy_restricts_operations() {
     only_controller_rolls_back_with_its_image(&cluster, ours, registry).await;
 }
 
-/// The operator's own image is in another registry than the one that the policy allows.
+/// The operator's own image is in a different registry from the one that the policy allows.
 async fn only_controller_rolls_back_with_its_image(cluster: &Cluster, image: &str, denial: &str) {
     let upgrade = json!({
         "metadata": {"name": "up", "namespace": OPERATIONS, "uid": "1"}, "spec": {"image": image},

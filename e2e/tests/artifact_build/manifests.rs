@@ -22,7 +22,8 @@ const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/compat/
 const JETSON: &str = "jetson";
 /// Name of the OSArtifact in `web-ui.yaml`.
 const WEB_UI: &str = "6f9619ff-8b86-4011-b42d-00c04fc964ff";
-/// The files of the other manifests, in the order of the status. NAME is that of the OSArtifact.
+/// The files that each manifest except [`JETSON`] builds, in the order in which the status lists
+/// them. `NAME` stands for the name of the OSArtifact.
 const FILES: [(&str, &str); 9] = [
     ("base-and-dockerfile", "NAME.tar"),
     (
@@ -65,7 +66,8 @@ iso trusted-boot-artifacts/trusted-boot-uki.iso
 grep kernel /tmp/iso/EFI/kairos/norole.efi
 "#;
 
-/// `certificate` is the corporate CA certificate.
+/// Builds every manifest in [`DIRECTORY`] and checks the output. `certificate` is the corporate CA
+/// certificate.
 pub(crate) async fn nested_manifests_are_built(
     cluster: &Cluster,
     fixture: &Fixture,
@@ -83,7 +85,7 @@ pub(crate) async fn nested_manifests_are_built(
         let text = fs::read_to_string(&path)
             .unwrap()
             .replace("(the company's certificate)", &certificate)
-            // The only other change: the checksum of such a large disk would take minutes.
+            // Shrink the disk, because computing the checksum of a large one takes minutes.
             .replace("diskSize: \"40000\"", "diskSize: \"400\"");
         let applied = cluster.apply_yaml(&text).await.unwrap();
         let name = applied.last().unwrap().name_any();

@@ -12,8 +12,8 @@ const CONTROL_PLANE: (&str, &str) = ("node-role.kubernetes.io/control-plane", ""
 async fn disrupts_one_node_while_others_are_ready() {
     let world = World::new(cluster().await, "control").await;
     let nodes = world.nodes(2, &[CONTROL_PLANE]).await;
-    // The simulator may still write to a new node, and would make it Ready again. So the node that
-    // goes down is created long before that happens.
+    // The simulator may still write to a new node, and would make it Ready again. So create the
+    // node now, long before the test marks it as not Ready.
     let other = World::new(cluster().await, "other").await;
     let down = other.nodes(1, &[CONTROL_PLANE]).await.remove(0);
     let spec = "command: [run]\ncordon: true\nrebootOnSuccess: true\nconcurrency: 0";

@@ -15,7 +15,7 @@ const IMAGE: &str = "private-registry.example.com/kairos/opensuse:\
                      leap-15.6-standard-amd64-generic-v3.4.2-k3sv1.30.11-k3s1";
 const HOST: &str = "private-registry.example.com";
 
-/// Returns the node that the manifests select, with the labels of k3s.
+/// Returns the node that the manifests select, with the k3s labels.
 pub(crate) fn node() -> NodeSpec {
     NodeSpec::new(NODES[0])
         .label("node-role.kubernetes.io/control-plane", "true")

@@ -13,7 +13,8 @@ const REBUILT: &str = "registry.example.com/kairos:rebuilt";
 const COPY: &str = "registry.example.com/mirror/kairos:copy";
 const UPGRADE: &str = "rebuilt";
 
-/// The image reaches old and new nodes, and then their recovery systems.
+/// The image is installed on existing nodes and on nodes that join later, and then on their
+/// recovery systems.
 #[tokio::test(flavor = "multi_thread")]
 async fn rebuilt_image_reaches_all_nodes_and_recovery() {
     let _lock = e2e::nodes::lock_passive_image(e2e::nodes::PassiveImage::Absent).unwrap();

@@ -10,7 +10,7 @@ struct Metric {
     controllers: Vec<&'static str>,
     name: &'static str,
     kind: &'static str,
-    /// The labels, each with its values if the page lists them.
+    /// Maps each label to its values, if the page lists them.
     labels: BTreeMap<&'static str, Option<Vec<&'static str>>>,
 }
 

@@ -17,7 +17,7 @@ use crate::workspace::Workspace;
 const DIRECTORY: &str = "docs/reference";
 /// The line after which a page is generated.
 const MARKER: &str = "<!-- `cargo xtask generate` writes the rest of this page from the CRD. -->\n";
-/// The prefix of the description of a field that is only a controller's bookkeeping.
+/// The description prefix that marks a field as only a controller's bookkeeping.
 const INTERNAL: &str = "Unstable.";
 /// The kind whose page describes the fields that it shares with another kind of its API group.
 const MAIN_KIND: &str = "NodeOpUpgrade";

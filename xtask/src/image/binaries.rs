@@ -19,8 +19,8 @@ pub(super) const AUDITABLE_VERSION: &str = "0.7.7";
 /// Separator of the flags in the variable that cargo reads.
 const SEPARATOR: &str = "\u{1f}";
 
-/// Builds binaries in release mode and returns their directory. `selection` has the arguments with
-/// which cargo selects them, and `version` is what they report.
+/// Builds binaries in release mode and returns their directory. `selection` contains the arguments
+/// with which cargo selects them, and `version` is what they report.
 pub(crate) fn release<'a>(
     workspace: &Workspace,
     platform: Platform,
@@ -34,7 +34,7 @@ pub(crate) fn release<'a>(
     let auditable = workspace.cargo_tool("cargo-auditable", AUDITABLE_VERSION)?;
     let mut build = workspace.command(auditable);
     build
-        // A compiler from another source than rustup may be a release behind.
+        // A compiler that was not installed by rustup may be a release behind.
         .args([
             "auditable",
             "build",

@@ -256,7 +256,7 @@ pub(crate) fn compile_for(
 }
 
 /// Writes the archive of each image into `directory`, and the plugin for each platform. `binaries`
-/// has the directory of each platform's binaries.
+/// contains the directory of each platform's binaries.
 fn pack(
     workspace: &Workspace,
     binaries: &[(Platform, PathBuf)],
@@ -303,7 +303,7 @@ fn pack(
     Ok(built)
 }
 
-/// Returns the image with these contents. `directory` has the binaries.
+/// Returns the image with these contents. `directory` contains the binaries.
 fn image(contents: &Contents, config: ImageConfig, directory: &Path) -> anyhow::Result<Blobs> {
     let paths: Vec<(&str, PathBuf)> = contents
         .binaries

@@ -4,7 +4,7 @@ use crate::nodeop::digest_in;
 
 /// Maximum length of a version, in characters, so that a row of `kubectl get` fits a terminal.
 const MAX_LENGTH: usize = 19;
-/// The variants in the tags of Kairos, `RELEASE-VARIANT-ARCHITECTURE-MODEL-VERSION[-KUBERNETES]`.
+/// The variants in Kairos image tags, `RELEASE-VARIANT-ARCHITECTURE-MODEL-VERSION[-KUBERNETES]`.
 const VARIANTS: [&str; 2] = ["-standard-", "-core-"];
 /// The beginnings of the part KUBERNETES.
 const DISTRIBUTIONS: [&str; 3] = ["-k3s", "-k0s", "-rke2"];

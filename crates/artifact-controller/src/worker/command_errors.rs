@@ -40,7 +40,7 @@ enum Progress {
     Failed,
 }
 
-/// The errors in the output of the commands of a tool's current step, or of its first failed one.
+/// The errors that commands have printed during a tool's current step, or its first failed step.
 #[derive(Debug, Default)]
 pub(super) struct CommandErrors {
     progress: Progress,

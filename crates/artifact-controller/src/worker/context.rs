@@ -1,9 +1,9 @@
 //! Hashes a build context, so that a build can tell whether it has changed.
 //!
-//! An importer writes the context anew for each build. The hash therefore leaves out the times of
-//! the files, as the cache of Docker does. It also leaves out what `.dockerignore` excludes by
-//! name, because `.git` differs after each clone of the same commit. Files that only a wildcard
-//! excludes are hashed: that may cause a needless build, but never hides a change.
+//! An importer rewrites the context for each build. The hash therefore ignores file timestamps, as
+//! Docker's build cache does. It also leaves out what `.dockerignore` excludes by name, because
+//! `.git` differs after each clone of the same commit. Files that only a wildcard excludes are
+//! hashed: that may cause an unnecessary build, but never hides a change.
 
 use std::fs::{self, File};
 use std::io;
@@ -29,7 +29,7 @@ pub(super) fn hash(context: &Path) -> Result<String> {
     let mut pending = sorted_paths(context)?;
     while let Some(path) = pending.pop() {
         let name = path.strip_prefix(context)?;
-        // The ignore file itself counts, because it decides what COPY gets.
+        // Always hash the ignore file itself, because it determines which files COPY sees.
         let is_ignore_file = IGNORE_FILES.iter().any(|known| name == Path::new(known));
         if !is_ignore_file && ignored.iter().any(|ignored| ignored == name) {
             continue;
@@ -68,8 +68,8 @@ fn sorted_paths(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Returns the paths that the ignore file certainly excludes. There are none if it has an
-/// exception, which starts with `!` and may bring back a file below any of them.
+/// Returns the paths that the ignore file excludes by name. Returns none if the file contains a `!`
+/// pattern, because that may re-include a file below any of them.
 fn ignored_paths(context: &Path) -> Vec<PathBuf> {
     let text = IGNORE_FILES
         .iter()

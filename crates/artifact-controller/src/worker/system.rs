@@ -12,7 +12,7 @@ use super::root::{KAIROS_MARKS, Root, has_key};
 const WHITEOUT: &str = ".wh.";
 /// In a layer, the name that hides everything that the layers below have in its directory.
 const OPAQUE: &str = ".wh..wh..opq";
-/// The end of the names of release files, whose content a listing keeps.
+/// The file name suffix of release files. A listing keeps the content of these files.
 const RELEASE_SUFFIX: &str = "-release";
 const MAX_RELEASE_BYTES: u64 = 64 << 10;
 /// How many symlinks Linux follows in one path.

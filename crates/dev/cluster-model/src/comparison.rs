@@ -73,7 +73,7 @@ pub fn compare(cluster: &Cluster, controllers: Controllers) -> Comparison {
     let has_completed = good.upgrade_result(cluster) == Some(upgrade::End::Completed);
     let found = Counterexample::all(cluster, Image::Good, &good);
     let mut counterexamples = try_remedies(found, &|remedied| {
-        // The upgrade has to complete even if the remedy blocks `kubectl drain`.
+        // The upgrade has to complete even if the workaround blocks `kubectl drain`.
         let mut reference = reference::run(remedied);
         reference.verdict = Verdict::Completed;
         let world = good_image::run(remedied, &reference, controllers);
@@ -99,8 +99,8 @@ pub fn compare(cluster: &Cluster, controllers: Controllers) -> Comparison {
     }
 }
 
-/// Runs the upgrade again with the remedy for each known limit in `found`. The limit counts as a
-/// violation if the new run hits the limit again, or has a new violation.
+/// Runs the upgrade again with the workaround for each [`KnownLimit`] in `found`. A limitation
+/// counts as a violation if the new run hits it again, or has a new violation.
 fn try_remedies(
     mut found: Vec<Counterexample>,
     run: &dyn Fn(&Cluster) -> Vec<Counterexample>,
@@ -147,7 +147,7 @@ impl Counterexample {
             .collect()
     }
 
-    /// Returns `true` if this is a documented limit whose remedy has worked.
+    /// Returns `true` if this is a documented limitation whose workaround has worked.
     pub fn is_limit(&self) -> bool {
         KnownLimit::from_class(&self.class).is_some()
     }

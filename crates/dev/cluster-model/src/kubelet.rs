@@ -200,7 +200,7 @@ impl World {
         if self.suffers_from(&state.node, Setting::ImageStartsNoPod) {
             return (state.run != Run::StartFailing).then_some(Run::StartFailing);
         }
-        // A Pod that has run before stays in the phase Running.
+        // A Pod that has run before stays in the `Running` phase.
         if state.restarts == 0
             && state
                 .replica

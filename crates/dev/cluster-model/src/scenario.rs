@@ -42,7 +42,7 @@ pub(crate) enum Shape {
     Six,
     /// Two untainted control-plane nodes. The API server is down while either reboots.
     Twin,
-    /// Three untainted control-plane nodes, the default of k3s.
+    /// Three untainted control-plane nodes, the k3s default.
     Servers,
     /// One tainted control-plane node and three workers. The target is the first one to start.
     Four,

@@ -42,7 +42,7 @@ pub(crate) fn may_overlap(one: &Value, other: &Value) -> bool {
     operator_runtime::selectors::may_overlap(one.as_ref(), other.as_ref())
 }
 
-/// Returns a `nodeSelector` in the syntax of kubectl. The text does not depend on the order of its
+/// Returns a `nodeSelector` in kubectl's syntax. The text does not depend on the order of its
 /// parts, or on whether they are labels or expressions.
 pub(crate) fn describe(stored: &Value) -> String {
     let Some(selector) = read(stored) else {

@@ -1,7 +1,7 @@
 //! Matches the tags of published Kairos images to nodes. Pure.
 //!
 //! A tag has these parts: the release of the Linux distribution, variant, architecture, model, the
-//! version of Kairos, and distribution and version of Kubernetes, as in
+//! Kairos version, and the Kubernetes distribution and version, as in
 //! `v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1`.
 
 use std::fmt;
@@ -41,7 +41,7 @@ pub(crate) type Version = Vec<u64>;
 /// The versions in the tag of an image, ordered by the image's own and then by Kubernetes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Release {
-    /// X.Y.Z. In a published image, this is the version of Kairos.
+    /// X.Y.Z. In a published image, this is the Kairos version.
     pub kairos: Version,
     /// As many components as the tag has, of X.Y.Z and the build number of the distribution.
     pub kubernetes: Version,

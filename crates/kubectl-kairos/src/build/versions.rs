@@ -15,9 +15,9 @@ use std::ops::Range;
 
 use super::tags::{Release, Version, variant_start};
 
-/// The words that precede the version of Kubernetes.
+/// The words that precede the Kubernetes version.
 const KUBERNETES_NAMES: [&str; 6] = ["k3s", "k0s", "rke2", "k8s", "kubeadm", "kubernetes"];
-/// What separates the version of Kubernetes from the build number of its distribution.
+/// What separates the Kubernetes version from the build number of its distribution.
 const BUILD_PREFIXES: [&str; 3] = ["-k3s", "-k0s.", "-rke2r"];
 /// Kairos has no image with an older minor version, so `k3s-1.4.2` is the image's own version.
 const MIN_KUBERNETES_MINOR: u64 = 20;
@@ -45,7 +45,7 @@ pub(crate) enum Reading {
 pub(crate) struct VersionTag {
     /// The tag with placeholders for its numbers, and without a suffix such as `-rc1`.
     pub pattern: String,
-    /// If the tag has only the version of Kubernetes, that is also the version of the image.
+    /// If the tag has only the Kubernetes version, that is also the version of the image.
     pub release: Release,
     /// Whether the tag is that of a release candidate, an alpha or a beta.
     pub is_prerelease: bool,
@@ -254,8 +254,8 @@ fn replace(text: &str, mut parts: Vec<(Range<usize>, &str)>) -> String {
 mod tests {
     use super::*;
 
-    /// The forms come from the factory workflow and the guides of Kairos, from Spectro Cloud's
-    /// provider images, from public home labs, and from docs/images.md.
+    /// The forms come from the Kairos factory workflow and guides, from Spectro Cloud's provider
+    /// images, from public home labs, and from docs/images.md.
     #[test]
     fn published_forms_have_version_and_pattern() {
         let table = "

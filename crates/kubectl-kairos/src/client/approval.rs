@@ -1,4 +1,4 @@
-//! Finds the release that the maintainers of Kairos have approved last.
+//! Finds the release that the Kairos maintainers have approved last.
 //!
 //! Kairos pushes the images of a release under their final tags before the release is tested and
 //! approved. Some releases, such as v4.5.1 and v4.6.0, are never approved, and their images stay.

@@ -95,7 +95,7 @@ impl Artifact {
         self.phase() == Some(ArtifactPhase::Pending) || self.reason() == Some(BuildReason::Waiting)
     }
 
-    /// Returns the reason of the condition Ready, unless it is outdated.
+    /// Returns the reason of the `Ready` condition, unless it is outdated.
     fn reason(&self) -> Option<BuildReason> {
         if self.is_superseded() {
             return None;

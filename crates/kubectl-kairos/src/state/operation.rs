@@ -352,7 +352,8 @@ pub(crate) fn node_state(node: &NodeStatus) -> (Severity, &'static str) {
     }
 }
 
-/// Returns `true` if a node is waiting for a slot. The step `Waiting` has the phase `Preflight`.
+/// Returns `true` if a node is waiting for a slot. A node in the `Waiting` step is in the
+/// `Preflight` phase.
 pub(crate) fn is_queued(node: &NodeStatus) -> bool {
     node.phase == NodePhase::Pending || node.step == Some(NodeStep::Waiting)
 }

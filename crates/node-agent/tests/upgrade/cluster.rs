@@ -168,8 +168,8 @@ fn full_image_disk_without_registry_is_rejected() {
     }
 }
 
-/// Each row: the node's role, API server versions, worker versions, the Kubernetes versions of the
-/// node and the image, and the rejection.
+/// Each row contains the node's role, API server versions, worker versions, the Kubernetes versions
+/// of the node and the image, and the rejection.
 const VERSIONS: [(&str, &str, &str, &str, &str, &str); 11] = [
     (
         "control-plane",

@@ -267,7 +267,8 @@ mod automatic {
         assert_skipped(&node, "The previous image has failed on this node too.");
     }
 
-    // The Node still has the mark of the failure, but the passive slot keeps the image before it.
+    // The Node still has its `failed-system` annotation, but the passive slot keeps the image from
+    // before the failure.
     #[test]
     fn image_before_earlier_fallback_is_booted() {
         let mut node = Node::upgraded();

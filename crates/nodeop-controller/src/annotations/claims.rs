@@ -237,8 +237,8 @@ pub(crate) fn cordoned_by(node: &Node) -> Option<Owner> {
     Owner::parse(annotation(node, ANNOTATION_CORDONED_BY)?)
 }
 
-/// Returns `true` if this is the Node with which the entry started, and not a new Node of the same
-/// name.
+/// Returns `true` if this is the Node with which the status entry started, and not a new Node of
+/// the same name.
 pub(crate) fn is_same_node(node: &Node, entry: &NodeStatus) -> bool {
     entry.node_uid.is_none() || node.metadata.uid == entry.node_uid
 }

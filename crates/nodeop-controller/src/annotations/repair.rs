@@ -45,13 +45,13 @@ pub(crate) fn needs_repair(spec: &NodeOpSpec, node: &Node) -> bool {
     spec.reboot_on_success && runs_failed_system(node) && !was_uncordoned_by_hand(node)
 }
 
-/// Returns `true` if the node has the cordon of an operation that no longer works on it.
+/// Returns `true` if the node has the cordon of an operation that is no longer processing it.
 pub(crate) fn has_cordon_of_failure(node: &Node) -> bool {
     cordoned_by(node).is_some_and(|holder| Some(holder) != claimed_by(node))
 }
 
 /// Returns `true` if an administrator has removed the cordon of a failure, which declares the node
-/// healthy. The sweep later removes the annotations `cordoned-by` and `failed-system`.
+/// healthy. `teardown::sweep` later removes the annotations `cordoned-by` and `failed-system`.
 fn was_uncordoned_by_hand(node: &Node) -> bool {
     annotation(node, ANNOTATION_CORDONED_BY).is_some() && !is_cordoned(node)
 }

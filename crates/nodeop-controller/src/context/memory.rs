@@ -177,7 +177,8 @@ pub(crate) struct Outages(Mutex<OutageLog>);
 
 #[derive(Debug, Default)]
 struct OutageLog {
-    /// The first failure since the last answer.
+    /// When the current outage began: the time of the first failed request since the API server
+    /// last responded.
     failing_since: Option<Timestamp>,
     past: VecDeque<Range<Timestamp>>,
 }

@@ -104,7 +104,7 @@ pub(crate) struct Drain {
 }
 
 impl Drain {
-    /// Returns the wait for the status of the node.
+    /// Returns a [`StepOutcome::Wait`] with the reason and message for the node's status.
     pub(crate) fn outcome(&self) -> StepOutcome {
         let reason = if self.is_blocked {
             WaitReason::DrainBlocked

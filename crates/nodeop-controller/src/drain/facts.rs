@@ -175,7 +175,7 @@ impl Target<'_> {
         }
     }
 
-    /// Returns `true` if another node admits the Pod, now or soon. `affinities` has the node
+    /// Returns `true` if another node admits the Pod, now or soon. `affinities` contains the node
     /// affinity of each volume.
     pub(super) fn fits_elsewhere(
         &self,

@@ -69,7 +69,7 @@ pub(crate) enum Unmet {
     EarlierNode(EarlierNode),
     /// The upgrade that owns the operation is paused or gone.
     Upgrade(Hold),
-    /// The node has rebooted since its preflight, or another operation has worked on it.
+    /// The node has rebooted since its preflight, or another operation has processed it.
     PreflightExpired,
     /// The control plane cannot spare this node.
     ControlPlane(WaitReason, String),
@@ -196,7 +196,7 @@ fn check_node(
     readiness(node).err().map(Unmet::NodeNotReady)
 }
 
-/// Returns `true` if the node is Ready in another boot than the recorded one.
+/// Returns `true` if the node is Ready and its boot ID differs from the recorded one.
 pub(crate) fn has_rebooted(node: &Node, entry: &NodeStatus) -> bool {
     let boots = boot_id(node).zip(entry.boot_id.as_deref());
     readiness(node).is_ok() && boots.is_some_and(|(current, recorded)| current != recorded)

@@ -38,7 +38,7 @@ pub(crate) fn failed(entries: &BTreeMap<String, NodeStatus>) -> Option<&String> 
         .map(|(name, _)| name)
 }
 
-/// Returns `true` if the node is in another boot than the one in which it was verified.
+/// Returns `true` if the node has rebooted since it was verified.
 pub(crate) fn has_left_verified_boot(node: &Node, entry: &NodeStatus) -> bool {
     boot_id(node)
         .zip(entry.verified_boot_id.as_deref())
@@ -56,8 +56,8 @@ pub(crate) fn watch(node_op: &NodeOp, entry: &mut NodeStatus, now: Timestamp) {
     entry.recheck = None;
 }
 
-/// Returns a copy of the entries in which each watched node that is down or has rebooted is in
-/// progress again.
+/// Returns a copy of the status entries in which each watched node that is down or has rebooted is
+/// in progress again.
 pub(crate) fn reopen(
     entries: &BTreeMap<String, NodeStatus>,
     nodes: &BTreeMap<String, Arc<Node>>,

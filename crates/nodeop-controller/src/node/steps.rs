@@ -34,8 +34,8 @@ use crate::workloads::soak;
 
 pub(crate) use finish::uncordon_last_nodes;
 
-/// Reconciles one node. Returns its next entry, or `None` if the operation forgets the node because
-/// nothing has changed there.
+/// Reconciles one node. Returns its next status entry, or `None` if the operation forgets the node
+/// because nothing has changed there.
 ///
 /// A claim or cordon is removed before the result that follows it is written.
 pub(crate) async fn reconcile_node(
@@ -87,7 +87,7 @@ pub(crate) async fn reconcile_node(
 }
 
 /// Ends a recheck without a verdict. A node that had succeeded keeps its success, and a node that
-/// had failed in an earlier attempt loses its entry.
+/// had failed in an earlier attempt loses its status entry.
 async fn abandon_recheck(
     pass: &ReconcileContext<'_>,
     name: &str,
@@ -185,8 +185,8 @@ fn is_down_while_none_may_start(
     !is_in_progress(entry) && !pass.closed_gates.is_empty() && readiness(node).is_err()
 }
 
-/// Returns the Node with which the entry started. If the cache does not have it, the API server has
-/// to confirm that it is gone.
+/// Returns the Node with which the status entry started. If the cache does not have it, the API
+/// server has to confirm that it is gone.
 async fn find_node(
     pass: &ReconcileContext<'_>,
     name: &str,

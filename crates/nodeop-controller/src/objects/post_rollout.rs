@@ -20,7 +20,7 @@ pub(crate) struct RolloutEnd {
     pub object: ObjectReference,
     /// Completed or Failed.
     pub result: Phase,
-    /// The reason of the condition Ready.
+    /// The reason of the `Ready` condition.
     pub reason: String,
     /// The names of the nodes that have failed.
     pub failed_nodes: Vec<String>,

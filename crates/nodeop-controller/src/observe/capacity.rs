@@ -27,7 +27,7 @@ pub(crate) fn takes_pods(node: &Node, now: Timestamp) -> bool {
     !is_cordoned(node) && (readiness(node).is_ok() || is_recent)
 }
 
-/// Returns the warning that nodes other than `except` are down, although no operation works on
+/// Returns the warning that nodes other than `except` are down, although no operation is processing
 /// them. It blocks nothing, so that one dead machine does not stop every rollout.
 pub(crate) fn other_nodes_not_ready(
     nodes: &BTreeMap<String, Arc<Node>>,

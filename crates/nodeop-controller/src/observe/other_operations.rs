@@ -58,8 +58,7 @@ impl NodeJobs {
 /// What other operations do on all nodes, according to the caches.
 #[derive(Debug, Default)]
 pub(crate) struct OtherOperations {
-    /// The nodes on which this operation has to wait, each with the other operation as
-    /// `namespace/name`.
+    /// Maps each node that is busy with another operation to that operation's `namespace/name`.
     pub busy_nodes: BTreeMap<String, String>,
     jobs: BTreeMap<String, NodeJobs>,
 }

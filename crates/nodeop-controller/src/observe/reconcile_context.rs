@@ -57,8 +57,8 @@ pub(crate) struct ReconcileContext<'a> {
     pub repairs: BTreeSet<String>,
     /// The first node that needs repair and could start.
     pub next_repair: Option<String>,
-    /// Upgraded nodes that this pass has failed, with their new entries. Pods that were evicted
-    /// from another node did not start on them.
+    /// Upgraded nodes that this pass has failed, with their new status entries. Pods that were
+    /// evicted from another node did not start on them.
     pub failed_upgraded_nodes: Mutex<BTreeMap<String, NodeStatus>>,
     /// The node for which stalled drains give up their slots.
     pub stalled_for: Option<String>,
@@ -91,7 +91,7 @@ impl ReconcileContext<'_> {
             .any(|gate| matches!(gate.reason, Reason::WindowClosed | Reason::InvalidSpec))
     }
 
-    /// Returns the entry that a node had at the start of the pass.
+    /// Returns the status entry that a node had at the start of the pass.
     pub(crate) fn recorded_entry(&self, node: &str) -> Option<&NodeStatus> {
         self.node_op.status.as_ref()?.node_statuses.get(node)
     }
@@ -122,7 +122,7 @@ impl ReconcileContext<'_> {
             && claimed_by(node).is_none_or(|claimant| claimant == self.owner)
     }
 
-    /// Returns the entries that all nodes had at the start of the pass.
+    /// Returns the status entries that all nodes had at the start of the pass.
     pub(crate) fn recorded_entries(&self) -> impl Iterator<Item = &NodeStatus> {
         self.node_op
             .status

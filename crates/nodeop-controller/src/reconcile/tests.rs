@@ -57,7 +57,7 @@ fn cordoned_by(owner: &str) -> Value {
         "spec": {"unschedulable": true}})
 }
 
-/// Checks the reason of the condition Progressing, and that this text is in its message.
+/// Checks the reason of the `Progressing` condition, and that this text is in its message.
 fn assert_progressing(world: &World, reason: Reason, text: &str) {
     let status = world.status();
     let found = conditions::find(&status.conditions, types::PROGRESSING).unwrap();

@@ -26,8 +26,8 @@ fn is_pending(entry: &NodeStatus) -> bool {
     phase == Some(FallbackPhase::Pending)
 }
 
-/// Updates the entries with a pending fallback from their Nodes, which have to be read from the API
-/// server. A cache may not show the annotation yet, and the fallback would look cancelled.
+/// Updates the status entries with a pending fallback from their Nodes, which have to be read from
+/// the API server. A cache may not show the annotation yet, and the fallback would look cancelled.
 pub(crate) fn follow(
     status: &mut NodeOpStatus,
     owner: &Owner,

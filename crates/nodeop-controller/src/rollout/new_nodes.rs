@@ -1,4 +1,4 @@
-//! The rules of `includeNewNodes`: when a finished operation continues, and which entries it
+//! The rules of `includeNewNodes`: when a finished operation continues, and which status entries it
 //! forgets. `selection` decides which new nodes start. Pure functions.
 
 use api_types::agent::NodeRole;
@@ -42,7 +42,7 @@ fn has_finished_early(node_op: &NodeOp) -> bool {
 }
 
 /// Returns `true` if a finished operation has work again: a node that it has not seen, or counts
-/// that still include pruned entries.
+/// that still include pruned status entries.
 pub(crate) fn has_work(view: &View<'_>, selection: &Selection) -> bool {
     let status = view.node_op.status.as_ref();
     let counts = status.and_then(|status| status.summary.as_ref());
@@ -67,8 +67,8 @@ pub(crate) fn deleted_nodes<'a>(view: &View<'a>) -> Vec<(&'a String, &'a NodeSta
     view.entries.iter().filter(is_deleted).collect()
 }
 
-/// Removes the entry of a deleted Node. Its failure still counts, or replacing each failed machine
-/// would let a bad command run forever.
+/// Removes the status entry of a deleted Node. Its failure still counts, or replacing each failed
+/// machine would let a bad command run forever.
 pub(crate) fn prune(status: &mut NodeOpStatus, name: &str) {
     let entry = status.node_statuses.remove(name);
     if entry.as_ref().is_some_and(is_failed_worker) {

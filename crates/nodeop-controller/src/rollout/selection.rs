@@ -74,7 +74,7 @@ pub(crate) struct View<'a> {
     pub nodes: &'a BTreeMap<String, Arc<Node>>,
     /// The entries of the status.
     pub entries: &'a BTreeMap<String, NodeStatus>,
-    /// Nodes on which another operation works, each with that operation.
+    /// Maps each node that is busy with another operation to that operation's `namespace/name`.
     pub busy_nodes: &'a BTreeMap<String, String>,
     /// Why no node may start now, such as a pause or a closed window.
     pub closed_gate: Option<&'a Blocker>,
@@ -88,7 +88,7 @@ impl View<'_> {
         role(entry, self.nodes.get(name).map(AsRef::as_ref)) == NodeRole::ControlPlane
     }
 
-    /// Returns the entries of control-plane nodes, whatever their labels are now.
+    /// Returns the status entries of control-plane nodes, whatever their labels are now.
     fn control_plane_entries(&self) -> impl Iterator<Item = (&String, &NodeStatus)> {
         self.entries
             .iter()
@@ -141,7 +141,7 @@ impl Selection {
         self.blocker = Some(blocker);
     }
 
-    /// Returns `true` if the operation keeps the entry of a node that has no slot.
+    /// Returns `true` if the operation keeps the status entry of a node that has no slot.
     pub(crate) fn keeps(&self, name: &String) -> bool {
         self.stop.is_none() && (self.pending.contains(name) || self.start.contains(name))
     }
@@ -631,7 +631,8 @@ fn advance(
         return;
     }
     if let Err(cause) = readiness(node) {
-        // Give the node an entry, so that the time until `nodeReadyTimeoutSeconds` is counted.
+        // Give the node a status entry, so that the time until `nodeReadyTimeoutSeconds` is
+        // counted.
         if entry.is_none() && view.closed_gate.is_none() {
             selection.preflight.push(name.clone());
         }

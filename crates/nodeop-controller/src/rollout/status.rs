@@ -55,7 +55,7 @@ pub(crate) fn with_scope(mut node_op: NodeOp) -> NodeOp {
 }
 
 /// Returns the final status of an operation that the Go operator has started, whose commands must
-/// not run a second time. That operator writes a phase without the condition Complete.
+/// not run a second time. That operator writes a phase without the `Complete` condition.
 pub(crate) fn adopted(node_op: &NodeOp, now: Timestamp) -> Option<NodeOpStatus> {
     let mut after = node_op.status.clone()?;
     let is_ours = conditions::find(&after.conditions, types::COMPLETE).is_some();
@@ -212,7 +212,7 @@ fn not_started(selection: &Selection) -> Vec<String> {
     }
 }
 
-/// Says in a few words what a node in the step Waiting waits for. The operation's message has the
+/// Says in a few words what a node in the `Waiting` step waits for. The operation's message has the
 /// rest.
 fn waiting_for(blocker: Option<&Blocker>) -> &'static str {
     match blocker.map(|blocker| blocker.reason) {
@@ -228,8 +228,8 @@ fn waiting_for(blocker: Option<&Blocker>) -> &'static str {
     }
 }
 
-/// Makes the status say that the controller cannot work on the operation, for example because the
-/// API server rejects a request. The entries stay.
+/// Makes the status say that the controller cannot reconcile the operation, for example because the
+/// API server rejects a request. The node entries are unchanged.
 pub(crate) fn block(
     status: &mut NodeOpStatus,
     generation: Option<i64>,

@@ -4,7 +4,7 @@ use api_types::conditions::Reason;
 
 use crate::state::text::sentences;
 
-/// Why no further node starts now. It becomes the condition Progressing.
+/// Why no further node starts now. It becomes the `Progressing` condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Blocker {
     /// Reason of the condition.

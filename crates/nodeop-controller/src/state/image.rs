@@ -72,7 +72,7 @@ pub(crate) enum Verdict {
 /// Returns what the status has recorded about the image that the spec names.
 pub(crate) fn recorded(node_op: &NodeOp) -> Option<&ResolvedImage> {
     let image = node_op.status.as_ref()?.image.as_ref()?;
-    // Without spec.image, the record also outlives a change of the default image.
+    // Without spec.image, the recorded image also outlives a change of the default image.
     let named = node_op.spec.image.as_ref();
     named
         .is_none_or(|name| *name == image.name)

@@ -192,7 +192,7 @@ pub(crate) fn system_uuid(node: &Node) -> Option<&str> {
     Some(info(node)?.system_uuid.as_str()).filter(|id| !id.is_empty())
 }
 
-/// Returns the version of Kubernetes on the node.
+/// Returns the node's Kubernetes version.
 pub(crate) fn kubelet_version(node: &Node) -> &str {
     info(node).map_or("", |info| &info.kubelet_version)
 }
@@ -254,7 +254,7 @@ pub(crate) enum JobResult<'a> {
     },
 }
 
-/// Returns the result of a Job, if it has one. The condition `FailureTarget` does not count,
+/// Returns the result of a Job, if it has one. The `FailureTarget` condition does not count,
 /// because it is set before `Failed`, while Pods are still terminating.
 pub(crate) fn job_result(job: &Job) -> Option<JobResult<'_>> {
     let conditions = job.status.as_ref()?.conditions.as_ref()?;
@@ -491,8 +491,7 @@ pub(crate) fn failure(pod: &Pod) -> Option<String> {
     })
 }
 
-/// Returns the end of the output of a container, without colors. A termination message has up to
-/// 4 KiB.
+/// Returns the end of a container's output, without colors. A termination message has up to 4 KiB.
 fn output(ended: &ContainerStateTerminated) -> String {
     let text = ended.message.as_deref().unwrap_or_default();
     last_part(strip_ansi_codes(text).trim(), MAX_OUTPUT_BYTES)

@@ -40,7 +40,7 @@ pub(crate) enum WaitReason {
 }
 
 impl WaitReason {
-    /// Returns the wait that a reason in the status stands for, if it is one.
+    /// Converts a reason from the status. Returns `None` if it is not a reason for waiting.
     pub(crate) fn from_node_reason(reason: NodeReason) -> Option<Self> {
         Self::iter().find(|wait| NodeReason::from(*wait) == reason)
     }
@@ -76,7 +76,7 @@ impl WaitReason {
         })
     }
 
-    /// Returns the wait that an entry has recorded.
+    /// Returns why the node is waiting, according to its status entry.
     pub(crate) fn recorded_in(entry: &NodeStatus) -> Option<Self> {
         entry.reason.and_then(Self::from_node_reason)
     }

@@ -197,7 +197,8 @@ impl Timeouts<'_> {
             | Reason::ControlPlaneBusy
             | Reason::EarlierNodeDown
             | Reason::BudgetBusy
-            // The node falls back, or the sweep gives up on that; see `verification::review`.
+            // The node falls back, or `teardown::sweep` stops waiting for that; see
+            // `verification::review`.
             | Reason::FallbackPending => Timeout::Queued,
             Reason::NodeNotReady => match step {
                 Step::Preflight
@@ -371,7 +372,7 @@ impl Timeouts<'_> {
         Some(remaining)
     }
 
-    /// Sets the seconds on a timer. The entry is unchanged if the timer shows them already.
+    /// Sets the seconds on a timer. The status entry is unchanged if the timer shows them already.
     pub(crate) fn set_elapsed(
         &self,
         entry: &mut NodeStatus,
@@ -435,7 +436,7 @@ impl Timeouts<'_> {
         }
     }
 
-    /// Writes an outcome into the entry, and updates its timers and its deadline.
+    /// Writes an outcome into the status entry, and updates its timers and its deadline.
     pub(crate) fn record(&self, entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
         let step_before = entry.step;
         entry::apply(entry, outcome, now);

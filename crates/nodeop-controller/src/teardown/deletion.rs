@@ -34,13 +34,14 @@ use crate::workloads::claim::{self, Ending};
 /// Time for which a deletion waits for a Pod after its grace period, for example on a node that is
 /// down. Together with the grace period of a reboot Pod, this is longer than that Pod's deadline.
 const MAX_POD_WAIT: SignedDuration = SignedDuration::from_mins(5);
-/// Time after which a node whose patch is rejected is left to the sweep.
+/// How long a deletion keeps retrying failed requests to mark or release a node. After that, the
+/// periodic cleanup in `teardown::sweep` releases the node.
 const MAX_RELEASE_WAIT: SignedDuration = SignedDuration::from_mins(10);
 /// Time that Kubernetes needs to report a node as down. A node that is still Ready this long after
 /// the deadline of its reboot Pod is not rebooting.
 const MAX_REPORT_DELAY: SignedDuration = SignedDuration::from_secs(90);
 
-/// The nodes that cannot be released yet, each with what it waits for.
+/// Maps each node that cannot be released yet to a description of what it is waiting for.
 type Waits = BTreeMap<String, String>;
 
 /// Reconciles a NodeOp that is being deleted.
@@ -74,7 +75,7 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
     let mut changed = Vec::new();
     if let Stored::Readable(node_op) = &stored {
         for (name, entry) in changed_nodes(context, node_op, &waits) {
-            // The mark comes first, because a node that is released may be rebooted.
+            // Annotate the node before releasing it, because a released node may be rebooted.
             if let Err(error) = marks::set(context, node_op, name, entry).await
                 && is_in_time
             {
@@ -221,8 +222,8 @@ async fn control_plane_waits(
     Ok(waits)
 }
 
-/// Returns when the reboot timeout of a node expires. The entries of a deleted operation are no
-/// longer updated, so a timeout that had not started counts from the deletion.
+/// Returns when the reboot timeout of a node expires. The status entries of a deleted operation are
+/// no longer updated, so a timeout that had not started counts from the deletion.
 fn reboot_deadline(node_op: &NodeOp, entry: &NodeStatus, deleted: Timestamp) -> Timestamp {
     let is_counting = entry.step == Some(NodeStep::Rebooting)
         || entry.reason == Some(NodeReason::ControlPlaneNodeLost);

@@ -1,5 +1,6 @@
-//! Removes the claims and cordons of operations that are gone or have finished, and the marks about
-//! a next boot that has taken place. Follows the failed nodes that are going to fall back.
+//! Removes the claims and cordons of operations that are gone or have finished, and the `next-boot`
+//! annotations of nodes that have rebooted since. Follows the failed nodes that are going to fall
+//! back.
 //!
 //! Claims and cordons remain after the deletion of an operation with failed nodes, after a forced
 //! deletion, and after a late write by a previous leader.
@@ -124,7 +125,8 @@ fn leftovers(context: &Context) -> BTreeSet<(String, Owner)> {
     found
 }
 
-/// Releases a node, if the API server confirms that the operation does not work there.
+/// Removes a leftover claim or cordon from a node, after confirming with the API server that
+/// `owner` is no longer processing the node.
 async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
     let found = stored::read::<NodeOp>(&context.requests, &owner.namespace, &owner.name).await?;
     let cordon = match found {

@@ -21,7 +21,7 @@ use crate::state::entry::is_finished;
 use crate::state::observed::{is_control_plane, name};
 use crate::state::timeouts::min_ready;
 
-/// Maximum number of addons that a control-plane node adds to its record.
+/// Maximum number of addons that a control-plane node adds to its workload record.
 const MAX_ADDONS: usize = 200;
 
 /// Adds the node's workloads to `record`, which so far has only the facts from the drain's plan.
@@ -142,8 +142,9 @@ pub(crate) enum Ending {
     Other,
 }
 
-/// Removes the claim of `owner` from a node, and handles its cordon and its record. Returns the
-/// cordon that remains.
+/// Removes `owner`'s claim from a node. `cordon` decides what happens to the node's cordon, and
+/// `ending` decides what happens to its [`RecordedWorkloads`]. Returns the owner of the cordon that
+/// remains, if any.
 pub(crate) async fn release(
     context: &Context,
     name: &str,

@@ -1,5 +1,5 @@
 //! Prevents two nodes from being disrupted at once if their Pods cannot move and share a
-//! PodDisruptionBudget (PDB). A PDB is busy while the record of a claimed node names it.
+//! PodDisruptionBudget (PDB). A PDB is busy while the workload record of a claimed node lists it.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,8 @@ use crate::state::entry::StepOutcome;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 
-/// Returns a wait if the cache has another node that has made one of these PDBs busy.
+/// Returns [`StepOutcome::Wait`] if the cache has another node that has made one of these PDBs
+/// busy.
 pub(crate) fn cached_pdb_wait(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -42,9 +43,9 @@ pub(crate) async fn live_pdb_wait(
     Ok(wait)
 }
 
-/// Returns a wait if `other` has made one of these PDBs busy. Without this wait, two nodes could
-/// each evict a replica of a different database, and then wait for each other's uncordon. The API
-/// server also does not account for Pods that restart in place.
+/// Returns [`StepOutcome::Wait`] if `other` has made one of these PDBs busy. Without this wait, two
+/// nodes could each evict a replica of a different database, and then wait for each other's
+/// uncordon. The API server also does not account for Pods that restart in place.
 fn pdb_wait(node: &Node, other: &Node, pdbs: &BTreeSet<String>) -> Option<StepOutcome> {
     if pdbs.is_empty() || name(other) == name(node) {
         return None;

@@ -23,8 +23,8 @@ use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::{name, readiness};
 use crate::state::placement;
 
-/// Maximum number of workloads that are counted on one node. This is more than fit into a record,
-/// so the record still reports that it has omitted some.
+/// Maximum number of workloads that are counted on one node. This is more than fit into a workload
+/// record, so the record still reports that it has omitted some.
 const MAX_PER_NODE: usize = 2000;
 
 /// The Pods that one request lists.

@@ -33,8 +33,8 @@ pub(crate) async fn recovered_nodes(pass: &ReconcileContext<'_>) -> Result<BTree
     Ok(recovered)
 }
 
-/// Returns `true` if a failed node is in service, and all workloads in its record are back. Without
-/// a record, nothing shows that the damage has ended.
+/// Returns `true` if a failed node is in service, and all its recorded workloads are back. If none
+/// were recorded, nothing shows that the damage has ended.
 async fn has_recovered(pass: &ReconcileContext<'_>, node: &Node) -> Result<bool> {
     let record = RecordedWorkloads::from_node(node);
     if has_cordon_of_failure(node) || record.ready.is_empty() {

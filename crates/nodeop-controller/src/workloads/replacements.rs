@@ -1,4 +1,5 @@
-//! Runs the wait before the command. `before_command` has its rules.
+//! Waits for the replacements of evicted Pods before the command runs. The rules are in
+//! `before_command`.
 
 use api_types::nodeop::{NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
@@ -51,8 +52,9 @@ pub(crate) fn hold_second_wave(
             .is_some_and(releases_second_wave)
 }
 
-/// Takes one step of the wait. If that can end the wait, `node` has to come from the API server,
-/// because the cache may not have its record yet.
+/// Advances the state machine that waits for the replacements of evicted Pods. If this call can end
+/// the wait, `node` must be read from the API server, because the cached Node may not have its
+/// [`RecordedWorkloads`] annotation yet.
 pub(crate) async fn advance(
     pass: &ReconcileContext<'_>,
     node: &Node,
@@ -88,7 +90,7 @@ pub(crate) async fn advance(
     })
 }
 
-/// Counts only the workload that the node is waiting for. Returns the message of the wait if that
+/// Counts only the workload that the node is waiting for. Returns the status message if that
 /// workload still keeps the node in its phase, and otherwise changes nothing.
 pub(crate) async fn poll(
     pass: &ReconcileContext<'_>,

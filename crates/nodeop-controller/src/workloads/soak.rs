@@ -1,5 +1,5 @@
-//! The step Soaking: the node is uncordoned, its workloads come back, and the node and its Pods
-//! then stay Ready. `after_reboot` has the rules for the workloads.
+//! The `Soaking` step: the node is uncordoned, its workloads come back, and the node and its Pods
+//! then stay Ready. The rules for the workloads are in `after_reboot`.
 
 use api_types::nodeop::{NodeReason, NodeStatus, Soak, WorkloadWait};
 use k8s_openapi::api::core::v1::Node;
@@ -84,7 +84,8 @@ fn restart_after_outage(pass: &ReconcileContext<'_>, node: &Node, entry: &mut No
     }
 }
 
-/// Takes one step of the wait for workloads, if one is due. Returns `None` if the soak continues.
+/// Advances the state machine that waits for the node's workloads, if a check is due. Returns
+/// `None` if the soak continues.
 ///
 /// When a node becomes Ready, its Pods may still have their status from the previous boot. By this
 /// step the status is current, because the kubelet has since reported the verify Pod.
@@ -157,7 +158,7 @@ async fn act(
     let names = first_few(missing_replicas, ", ", |missing| missing.describe());
     let not_back = format!("Not back after the reboot: {names}. {explanation}");
     warn(entry, record, Some(not_back));
-    // The warning is written before the release of the node removes its record.
+    // The warning is written before the release of the node removes its workload record.
     Ok(Some(StepOutcome::InProgress))
 }
 

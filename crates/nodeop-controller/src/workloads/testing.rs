@@ -51,7 +51,7 @@ pub(super) fn unready(name: &str, location: Location) -> MissingReplicas {
     missing
 }
 
-/// Returns the counts as they are read for a wait to which only some workloads matter.
+/// Builds [`WorkloadCounts`] from only those workloads for which `matters` returns `true`.
 pub(super) fn counts(
     mut missing_replicas: Vec<MissingReplicas>,
     matters: impl Fn(&MissingReplicas) -> bool,

@@ -31,7 +31,7 @@ pub(super) struct WaitTimer {
 }
 
 impl WaitTimer {
-    /// Returns one of the timers in a node's entry.
+    /// Returns one of the timers in a node's status entry.
     pub(super) fn from_entry(
         timeouts: &Timeouts<'_>,
         entry: &NodeStatus,

@@ -22,7 +22,8 @@ impl Requests {
         let hash = short_hash(&[&text(&regarding.uid), &report.reason, &node, &report.key]);
         let name = format!("{}.{hash}", text(&regarding.name));
         let namespace = regarding.namespace.as_deref().unwrap_or("default");
-        // Texts are cut to the API server's limits. Boxed, so that callers' futures stay small.
+        // Texts are truncated to the API server's limits. Boxed, so that callers' futures stay
+        // small.
         let event = Box::new(Event {
             metadata: ObjectMeta {
                 name: Some(cut_with_hash(&name, 253)),

@@ -46,7 +46,8 @@ const SALVAGED: [(&str, &str, Fields); 5] = [
 ];
 /// Memory limit of each salvaged field.
 const MAX_SALVAGED_BYTES: usize = 16 << 10;
-/// Each unreadable object is logged once per interval, and only this many of them.
+/// Each unreadable object is logged at most once per interval, and at most [`MAX_LOGGED_OBJECTS`]
+/// objects are logged in that time.
 const LOG_INTERVAL: Duration = Duration::from_mins(10);
 const MAX_LOGGED_OBJECTS: usize = 20;
 

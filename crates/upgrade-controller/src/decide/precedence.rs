@@ -149,8 +149,8 @@ fn field<T: DeserializeOwned>(object: &DynamicObject, pointer: &str) -> Option<T
     T::deserialize(object.data.pointer(pointer)?).ok()
 }
 
-/// Returns `true` if the NodeOp of an unreadable upgrade has another image or selector than its
-/// spec. Nothing replaces that NodeOp until the upgrade is readable again.
+/// Returns `true` if the NodeOp of an unreadable upgrade has a different image or selector than the
+/// upgrade's spec. Nothing replaces that NodeOp until the upgrade is readable again.
 fn was_edited_since_start(upgrade: &DynamicObject) -> bool {
     let accepted = upgrade.data["status"]["accepted"]["spec"].as_str();
     let accepted: Option<Value> = accepted.and_then(|json| serde_json::from_str(json).ok());

@@ -117,7 +117,7 @@ fn has_failed(node_op: &NodeOp) -> bool {
     conditions::is_true(conditions, types::FAILED) && !is_replaced(node_op)
 }
 
-/// Returns the nodes whose recovery system is still to be written, each with a new entry.
+/// Returns the nodes whose recovery system is still to be written, each with a new status entry.
 fn remaining_nodes(
     active: &BTreeMap<String, NodeStatus>,
     recovery: &RecoveryStatus,
@@ -155,7 +155,7 @@ pub(super) fn mirror(recovery: &mut RecoveryStatus, node_op: &NodeOp) {
     let Some(reported) = reported(node_op) else {
         return;
     };
-    // A complete NodeOp has no entry for a Node that no longer exists.
+    // A complete NodeOp has no status entry for a Node that no longer exists.
     let without_entry = if conditions::is_true(&reported.conditions, types::COMPLETE) {
         NodeStatus {
             phase: NodePhase::Completed,

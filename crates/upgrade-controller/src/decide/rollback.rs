@@ -3,7 +3,7 @@
 //! The rollback is an epilogue. The attempt has failed for good before it starts, and the rest of
 //! the controller treats the upgrade as finished from then on: it blocks no other upgrade, a backup
 //! restores it as failed, and only a retry or a new image restarts it. Only users see a difference,
-//! because the condition Failed is not True until the rollback has a result.
+//! because the `Failed` condition is not True until the rollback has a result.
 //!
 //! `status.rollback.nodes` lists the nodes before the NodeOp is created, and keeps their results
 //! after it is gone, so that no node gets a second rollback. If the NodeOp is missing while
@@ -215,7 +215,7 @@ pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
     Some(if is_terminating {
         Plan::update(status, Then::Poll(DELETION_POLL))
     } else if is_running(node_op) {
-        // A pause has to reach the NodeOp, and so does its end.
+        // Pausing or resuming the upgrade must also pause or resume the NodeOp.
         let spec = updated_rollback_spec(&upgrade.spec, node_op.spec.clone());
         match Action::edit(node_op, &spec)
             .or_else(|| can_stop(node_op).then(|| Action::stop(node_op)))
@@ -240,7 +240,7 @@ fn mirror(rollback: &mut RollbackStatus, node_op: &NodeOp) {
         if let Some(entry) = reported.node_statuses.get(name) {
             *node = to_rollback_node(entry);
         } else if !is_finished(node_op) {
-            // A node without a slot loses its entry during a pause, for example.
+            // A node without a slot loses its status entry during a pause, for example.
             *node = RollbackNode::default();
         }
     }

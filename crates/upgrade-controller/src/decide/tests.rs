@@ -230,7 +230,7 @@ fn new_upgrade_creates_and_mirrors_node_op() {
     assert_eq!(fixture.state(), ["Completed", "Ready"]);
 }
 
-/// Each row: an edit, and what is copied to the NodeOp.
+/// Each row contains an edit of the upgrade's spec, and the fields that it changes in the NodeOp.
 const IN_PLACE_FIELDS: [(&str, &str); 9] = [
     (
         "activeDeadlineSeconds: 90",

@@ -158,8 +158,8 @@ pub(crate) fn describe_unreadable(upgrade: &ObjectMeta) -> ObjectSeries {
     [info.series(&INFO, 1)].into()
 }
 
-/// Returns the entries of the notable nodes. If a node's recovery system is being written or has
-/// failed, that state replaces the node's entry.
+/// Returns the status entries of the notable nodes. If a node's recovery system is being written or
+/// has failed, that state replaces the node's entry.
 fn entries(status: &NodeOpUpgradeStatus) -> BTreeMap<String, NodeStatus> {
     let recovery = status
         .recovery

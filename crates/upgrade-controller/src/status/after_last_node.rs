@@ -7,9 +7,9 @@ use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus};
 use api_types::rollout::{PostRolloutJobState, RolloutStatus};
 use operator_runtime::owners::is_controlled_by;
 
-/// Returns the upgrade's next status with the state of its post-rollout Job. The state that the
-/// NodeOp reports takes precedence. Without it, the Job is Pending if an earlier NodeOp or the
-/// recovery NodeOp has started a node.
+/// Sets the state of the post-rollout Job in `after`, the upgrade's next status. The state that the
+/// NodeOp reports takes precedence. If it reports none, the Job is Pending if an earlier NodeOp or
+/// the recovery NodeOp has started a node.
 pub(crate) fn with_after_last_node(
     upgrade: &NodeOpUpgrade,
     node_op: Option<&NodeOp>,
@@ -28,8 +28,9 @@ pub(crate) fn with_after_last_node(
     after
 }
 
-/// Returns `true` if a node has started its recovery stage between the two statuses. A new result
-/// counts too, because the controller may have missed the phase Running.
+/// Returns `true` if a node has started its recovery stage between the two statuses. This includes
+/// a node that has just completed or failed, because the controller may have missed the `Running`
+/// phase.
 fn has_started_recovery(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> bool {
     after
         .recovery

@@ -104,7 +104,8 @@ fn reboot_timeout_after_kubernetes_change_names_snapshot() {
     assert!(!message.contains("reboot`"), "{message}");
 }
 
-/// Each row: the last entry of a node, the reason of its Event, and the label of its metric.
+/// Each row contains the last entry of a node, the reason of its Event, and the label of its
+/// metric.
 const NODE_RESULTS: &str = "
 - ['{phase: Completed, report: Upgraded v2}', NodeUpgraded, Upgraded]
 - ['{phase: Completed, reason: Skipped, report: UpToDate v2}', NodeSkipped, Skipped]
@@ -135,8 +136,8 @@ fn node_results_have_events_and_metrics() {
     }
 }
 
-/// Each row: phase and reason before and after a change, and the reason of the Event and whether it
-/// is a warning.
+/// Each row contains the phase and reason before and after a change, and the reason of the Event
+/// and whether it is a warning.
 const CHANGES: &str = "
 - [Pending, Pending, Running, Running, UpgradeStarted, false]
 - [Running, Running, Completed, Completed, UpgradeCompleted, false]

@@ -1,4 +1,5 @@
-//! The result of deciding: the next status, and the writes to make first. Pure.
+//! The outcome of the `decide` stage: the API writes to make, and the status to store after them.
+//! Pure.
 
 use api_types::names::ANNOTATION_RETRY;
 use api_types::osartifact::{ArtifactPhase, BuildReason, OSArtifact, OSArtifactStatus};
@@ -72,7 +73,7 @@ impl<'a> Decision<'a> {
         status::set_phase(&mut self.status, phase, reason, message, self.now);
     }
 
-    /// Sets the phase Error. The controller does not retry by itself, so the message says how to.
+    /// Sets the `Error` phase. The controller does not retry by itself, so the message says how to.
     pub(crate) fn fail(&mut self, reason: BuildReason, cause: &str) {
         let retry = self.retry_command();
         let message = format!("{cause} To try again, edit the spec or run `{retry}`.");

@@ -114,7 +114,7 @@ impl Observed<'_> {
         })
     }
 
-    /// Returns `true` if the PVC certainly holds no data. The phase alone does not show that,
+    /// Returns `true` if the PVC is known to hold no data. The phase alone does not show that,
     /// because the phase is written after the binding, and a PVC restored from a backup starts as
     /// `Pending`.
     pub(crate) fn is_pvc_never_bound(&self) -> bool {

@@ -10,7 +10,7 @@ use operator_runtime::text::one_line;
 
 /// Maximum length of `status.message`.
 const MAX_MESSAGE_BYTES: usize = 4096;
-/// Maximum length of the part of `status.message` that the condition Ready repeats.
+/// Maximum length of the part of `status.message` that the `Ready` condition repeats.
 const MAX_SUMMARY_BYTES: usize = 320;
 
 /// Sets the phase with its reason and message, and the conditions that follow from it. Built stays
@@ -130,7 +130,7 @@ pub(crate) fn are_files_lost(artifact: &OSArtifact, status: &OSArtifactStatus) -
     artifact.spec.own_volume().is_none() && status.claim_name.is_none()
 }
 
-/// Returns the reason of the condition Ready.
+/// Returns the reason of the `Ready` condition.
 pub(crate) fn reason(status: &OSArtifactStatus) -> BuildReason {
     conditions::find(&status.conditions, types::READY)
         .and_then(|ready| ready.reason.parse().ok())

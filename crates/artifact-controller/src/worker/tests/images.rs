@@ -156,7 +156,7 @@ fn two_kernels_warn() {
     }
 }
 
-/// Each row changes [`SYSTEM`], and has the start of the warning.
+/// Each case is a command that changes [`SYSTEM`], and the start of the expected warning.
 #[test]
 fn system_that_may_not_boot_warns() {
     let modules = "The image has the modules of 2 kernels in /lib/modules (6.1, 6.8)";

@@ -122,7 +122,7 @@ fn changed_context_prevents_reuse() {
         "mkdir etc/empty",
         "ln -sf etc/issue link",
         "rm link",
-        // An exception may bring back any ignored file.
+        // A `!` pattern may re-include any ignored file.
         "echo '!.git/index' >> .dockerignore",
         "echo '!.git/index' >> .dockerignore; echo b > .git/index",
         // buildah prefers this file.
@@ -133,7 +133,7 @@ fn changed_context_prevents_reuse() {
     assert_eq!(hashes.len(), changes.len());
 }
 
-/// An importer writes the context anew for each build, and the kubelet does so with a ConfigMap.
+/// An importer rewrites the context for each build, and the kubelet rewrites a ConfigMap volume.
 #[test]
 fn rewritten_context_permits_reuse() {
     let unchanged = sources_with_context("true");

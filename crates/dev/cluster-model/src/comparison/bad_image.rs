@@ -51,7 +51,7 @@ impl DefectKind {
     }
 }
 
-/// How far a bad image has got, whether or not the guarantees allow that.
+/// How far a bad image has spread, whether or not that violates a guarantee.
 #[derive(Clone, Debug, Default)]
 pub struct BadImage {
     /// What the image does.
@@ -71,8 +71,8 @@ pub struct BadImage {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     BadImage,
-    /// The fix is installed only on the nodes that run the bad image. This is the remedy for a lost
-    /// device.
+    /// The fix is installed only on the nodes that run the bad image. This is the workaround for
+    /// [`KnownLimit::LostDevice`].
     FixOfUpgradedNodes,
     Fix,
 }
@@ -137,9 +137,10 @@ struct Damage {
     since: Option<Seconds>,
     /// Since when each application has had a broken Pod on each node that runs the image.
     hosts: BTreeMap<(usize, String), Seconds>,
-    /// The damaged applications whose broken Pods all come from their user's rollout.
+    /// The damaged applications whose broken Pods were all created by a rolling update that the
+    /// application's user started.
     only_rolled: BTreeSet<usize>,
-    /// All applications that are completely down, and have a Pod without a node.
+    /// All applications that are completely down and have an unscheduled Pod.
     down_without_node: BTreeSet<usize>,
 }
 
@@ -190,8 +191,8 @@ struct Spread {
     has_had_damage: bool,
     /// The applications whose PDB required at least one healthy Pod before the upgrade.
     protected: BTreeSet<usize>,
-    /// The applications that their user's rollout had degraded when a node was claimed, and that
-    /// have not recovered since. For later nodes, their Pods were unready before the drain.
+    /// The applications that were degraded by a user's rolling update when a node was claimed, and
+    /// have not recovered since. When later nodes are drained, these Pods are already unready.
     degraded_by_rollout: BTreeSet<usize>,
 }
 
@@ -347,8 +348,8 @@ impl Spread {
                 self.report_unless_checked(world, "G9 bad-image-not-blamed", *app, &event);
             }
         }
-        // A drain may still time out if it also does with a good image, if an upgraded node has
-        // failed, or if Pods lack their device.
+        // A drain is allowed to time out if the upgrade does not complete with a good image either,
+        // if an upgraded node has failed, or if Pods lack their device.
         let may_be_blocked = !good_image_completes
             || failed.keys().any(|node| world.machines[node].boot > 1)
             || self.result.kind == DefectKind::LostDevice;
@@ -366,7 +367,8 @@ impl Spread {
         }
     }
 
-    /// Returns the known limit that hides the damage of this application from the operator, if any.
+    /// Returns the known limitation that hides the damage of this application from the operator, if
+    /// any.
     fn limit(&self, world: &World, index: usize) -> Option<KnownLimit> {
         let app = &world.apps.all[index];
         if app.function == Function::Addon {
@@ -392,7 +394,7 @@ impl Spread {
         world.report(self.limit(world, app), class, &explanation);
     }
 
-    /// Reports a violation unless the application has a health check. That remedy only keeps
+    /// Reports a violation unless the application has a health check. A health check only keeps
     /// further nodes from starting, and does not fail any node.
     fn report_unless_checked(&self, world: &mut World, class: &str, app: usize, event: &str) {
         if !world.apps.all[app].is_checked {
@@ -407,7 +409,8 @@ impl World {
             Fix::NewerImage => json!({"image": Operation::Upgrade.newer_image()}),
             Fix::PreviousImage => json!({"image": OLD_IMAGE, "allow": ["Downgrade"]}),
         };
-        // No node has failed, so the health checks of a remedy would block the fix too.
+        // No node has failed, so the health checks that were added as a workaround would also block
+        // the upgrade to the fixed image.
         if self.apps.all.iter().any(|app| app.is_checked) {
             spec["healthChecks"] = json!(null);
         }

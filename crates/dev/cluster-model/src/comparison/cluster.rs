@@ -57,7 +57,7 @@ pub struct Cluster {
     /// A fault that occurs once in each upgrade.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) fault: Option<RequestFault>,
-    /// The limits whose remedies the administrator applies.
+    /// The known limitations whose workarounds the administrator applies.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) remedies: Vec<KnownLimit>,
     /// Whether the upgrade with a good image has to complete even if `kubectl drain` does not.
@@ -120,13 +120,14 @@ pub(super) enum Defect {
     FailsVerification,
     /// The image lacks a tool or a kernel module for network volumes.
     BreaksVolumes,
-    /// The applications of the first entry crash on the image.
+    /// The applications of the first catalog entry crash on the image.
     BreaksFirstEntry,
     /// They have no readiness probe, and crash only after half a minute.
     ///
     /// <https://github.com/k3s-io/k3s/issues/1626>
     CrashesFirstEntryLate,
-    /// The image lacks a device that the applications of the first entry need to be scheduled.
+    /// The image lacks a device that the applications of the first catalog entry need to be
+    /// scheduled.
     LosesDevice,
     /// The image's version of CoreDNS does not start.
     BreaksAddon,

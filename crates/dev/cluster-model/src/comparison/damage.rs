@@ -37,7 +37,7 @@ impl World {
             .is_some_and(|machine| machine.booted.image == NEW_IMAGE)
     }
 
-    /// Returns `true` if an application has no serving Pod, and a Pod without a node.
+    /// Returns `true` if none of an application's Pods is serving and at least one is unscheduled.
     pub(super) fn is_down_without_node(&self, app: usize) -> bool {
         self.apps.scales[app].serving_since.is_none()
             && self.has_missing_pods(app)

@@ -256,7 +256,7 @@ impl Generator {
         }
     }
 
-    /// Returns a defect that can affect these entries.
+    /// Returns a defect that can affect these catalog entries.
     fn defect(&mut self, entries: &[Entry]) -> Defect {
         let mut defects = vec![
             self.pick([Defect::DoesNotBoot, Defect::FailsVerification]),

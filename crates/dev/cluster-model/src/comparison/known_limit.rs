@@ -1,12 +1,12 @@
-//! The documented limits of the guarantees, and their remedies.
+//! The documented limitations of the guarantees, and their workarounds.
 
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 
 use crate::state::app::{App, Change, Function, Owner, Placement, UnhealthyPods};
 
-/// A case in which `docs/guarantees.md` promises less. It excuses a violation only if its remedy
-/// works.
+/// A case in which `docs/guarantees.md` promises less. It excuses a violation only if its
+/// workaround works.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, VariantArray, strum::Display,
 )]
@@ -46,7 +46,8 @@ impl KnownLimit {
             .find(|limit| limit.class() == class)
     }
 
-    /// Changes an application as the remedy says. `hosts` are the nodes without a taint.
+    /// Applies this limitation's workaround to an application. `hosts` are the nodes without a
+    /// taint.
     pub(super) fn apply_remedy(self, app: &mut App, hosts: &[&'static str]) {
         match self {
             Self::BrokenAddon | Self::ConcurrentRollout => {
@@ -66,7 +67,7 @@ impl KnownLimit {
             Self::UnhealthyPodBudget if app.pdb.is_some() => {
                 app.unhealthy_pods = UnhealthyPods::AlwaysAllow;
             }
-            // The other remedies change the cluster or the upgrade.
+            // The other workarounds change the cluster or the upgrade.
             _ => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Finds the documented limit that explains a violation.
+//! Finds the documented limitation that explains a violation.
 
 use super::cluster::Cluster;
 use super::known_limit::KnownLimit;
@@ -14,7 +14,7 @@ impl Cluster {
 }
 
 impl World {
-    /// Reports a violation: as the known limit that explains it, or else under `class`.
+    /// Reports a violation: as the known limitation that explains it, or else under `class`.
     pub(super) fn report(&mut self, limit: Option<KnownLimit>, class: &str, explanation: &str) {
         self.violate(
             limit.map_or_else(|| class.to_owned(), KnownLimit::class),
@@ -22,7 +22,8 @@ impl World {
         );
     }
 
-    /// Returns the limit that may have stopped or delayed an upgrade, whatever its image.
+    /// Returns the known limitation that may have stopped or delayed an upgrade, whatever its
+    /// image.
     pub(super) fn limit_of_progress(&self) -> Option<KnownLimit> {
         let is_crowded = |app: &App| {
             let has_two = |node| app.nodes.iter().filter(|home| *home == node).count() == 2;
@@ -63,7 +64,7 @@ impl World {
             .is_some_and(|reason| reason == "DrainTimedOut")
     }
 
-    /// Returns the limit that may have blocked the upgrade to the fixed image.
+    /// Returns the known limitation that may have blocked the upgrade to the fixed image.
     pub(super) fn limit_of_fix(&self, cluster: &Cluster) -> Option<KnownLimit> {
         (0..self.apps.all.len())
             .find_map(|app| self.limit_of_repair(app, cluster))

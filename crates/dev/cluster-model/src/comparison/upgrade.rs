@@ -22,7 +22,7 @@ const MAX_DURATION: Seconds = 20_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Completed,
-    /// With the reason of a node that has failed.
+    /// The upgrade failed. Contains the reason of one of the failed nodes, if there is one.
     Failed(String),
     Stuck,
 }
@@ -123,7 +123,7 @@ impl World {
         }
     }
 
-    /// Returns the nodes that the status shows as failed, each with its reason.
+    /// Returns a map from each node that the status shows as failed to its reason.
     pub(super) fn failed_nodes(&self) -> BTreeMap<String, String> {
         self.store
             .list(Kind::NodeOp)

@@ -26,7 +26,8 @@ pub(crate) enum Owner {
     Ephemeral(CustomKind),
     /// Binds a Pod that never restarts to its node, and replaces it unless the node is cordoned.
     NodeProcess(CustomKind),
-    /// Keeps one Pod that never restarts, and replaces it when it has ended.
+    /// A virtual machine. Its controller runs one Pod that never restarts, and replaces that Pod
+    /// when it exits.
     Machine(CustomKind),
 }
 
@@ -295,7 +296,7 @@ pub(crate) struct Apps {
     pub(crate) shutdown: Shutdown,
     /// The seconds by which each reboot advances the clock of its node.
     pub(crate) boot_clock_error: i64,
-    /// The new images that any node has booted, each with the time of its first boot.
+    /// Maps each new image that any node has booted to the time of its first boot.
     pub(crate) images: BTreeMap<String, Seconds>,
     /// Whether a control-plane node has returned from the new image to the old one. k3s applies its
     /// bundled addons at each start, so they return too.

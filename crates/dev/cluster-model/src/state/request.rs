@@ -49,7 +49,7 @@ pub(crate) struct Attempt {
     /// The workloads with only one Ready Pod at the claim, while a node was lost. G9 treats them as
     /// single replicas.
     pub(crate) degraded: BTreeSet<Profile>,
-    /// The workloads that were disrupted and are not back, each with the Pods that it needs.
+    /// Maps each workload that was disrupted and is not back to the number of Pods that it needs.
     pub(crate) awaited: BTreeMap<Profile, usize>,
     /// The DaemonSet was serving on the node at any claim.
     pub(crate) had_daemon: bool,
@@ -122,7 +122,8 @@ impl Request {
             .map(|(_, object)| &object["spec"])
     }
 
-    /// Returns `true` if one of the specs since this time names the image, without its digest.
+    /// Returns `true` if `spec.image` has been `image` at any time since `since`. `image` is a name
+    /// and tag, without a digest.
     pub(crate) fn names_image(&self, image: &str, since: Seconds) -> bool {
         self.specs_since(since)
             .any(|spec| text(&spec["image"]) == image)

@@ -21,7 +21,7 @@ const LOADERS: [&str; 3] = [
 ];
 /// Maximum number of bytes read from an entry or loader.conf. Real files have only a few lines.
 const MAX_TEXT_BYTES: u64 = 65_536;
-/// The vendor of the variables of systemd-boot: <https://systemd.io/BOOT_LOADER_INTERFACE/>
+/// The vendor GUID of systemd-boot's EFI variables: <https://systemd.io/BOOT_LOADER_INTERFACE/>
 const VENDOR: &str = "4a67b082-0a4c-41cf-b6c7-440b29bb8c4f";
 
 /// A file in `EFI/kairos`.

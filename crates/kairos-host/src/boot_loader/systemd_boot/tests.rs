@@ -17,9 +17,9 @@ struct Host {
 }
 
 impl Host {
-    /// Creates entries from words such as `active+3=v1`, as the installer of Kairos writes them,
-    /// and an image with the system `new`. `default=ID` is a line of loader.conf, a word that
-    /// starts with `Loader` is a variable, and `unsorted` omits the sort keys of later entries.
+    /// Creates entries from words such as `active+3=v1`, as the Kairos installer writes them, and
+    /// an image with the system `new`. `default=ID` is a line of loader.conf, a word that starts
+    /// with `Loader` is a variable, and `unsorted` omits the sort keys of later entries.
     fn new(words: &str) -> Self {
         let (directory, root) = root(&[
             ("efi/EFI/BOOT/BOOTX64.EFI", "old loader"),

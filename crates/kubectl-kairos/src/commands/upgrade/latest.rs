@@ -233,7 +233,7 @@ impl<'a> Source<'a> {
         Ok(self.moved_to(&digest).await)
     }
 
-    /// Returns what it means that the tag names another image than the upgrade's.
+    /// Returns the [`Offer`] for a tag that now points to an image other than the upgrade's.
     async fn moved_to(&self, digest: &str) -> Offer {
         let next = format!("{}:{}@{digest}", self.repository, self.tag);
         if !Tried::from_upgrade(self.upgrade).has_digest(digest) {

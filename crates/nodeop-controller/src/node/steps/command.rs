@@ -269,7 +269,7 @@ fn as_clause(failure: &str) -> String {
     result.to_string().trim_end_matches('.').to_owned()
 }
 
-/// Returns `true` if the command has certainly not run: `pods` are all the Pods that the Job has
+/// Returns `true` if the command is known not to have run: `pods` are all the Pods that the Job has
 /// had, and each of them has failed in an init container.
 fn has_only_failed_in_init(job: &Job, pods: &[Arc<Pod>]) -> bool {
     let failed_in_init = |pod: &Arc<Pod>| {
@@ -297,8 +297,8 @@ fn has_had_pods(job: &Job) -> bool {
     })
 }
 
-/// Returns why the controller has ended the Job, if it has. The cause comes from the entry, because
-/// the Pods of the Job only show that they were deleted.
+/// Returns why the controller has ended the Job, if it has. The cause comes from the status entry,
+/// because the Pods of the Job only show that they were deleted.
 fn cause_of_ending(entry: &NodeStatus, job: &Job) -> Option<(WaitReason, String)> {
     let reason = WaitReason::recorded_in(entry).filter(|reason| {
         matches!(

@@ -95,7 +95,8 @@ pub(super) async fn finish(
         let ending = ending(spec, entry, &outcome);
         let release = claim::release(pass.context, name, &pass.owner, cordon, ending);
         entry.cordon = match release.await {
-            // The sweep removes the claim once the Node is readable and the operation has finished.
+            // `teardown::sweep` removes the claim once the Node is readable and the operation has
+            // finished.
             Err(error)
                 if explain_unreadable(&error).is_some()
                     && matches!(outcome, StepOutcome::Failed(..)) =>
@@ -121,7 +122,8 @@ pub(super) async fn finish(
 }
 
 /// Uncordons the nodes that have failed earlier, if a failure in this pass leaves no other node for
-/// their Pods. `entries` has the results of the pass, which the cache of Nodes does not show yet.
+/// their Pods. `entries` contains the results of the pass, which the cache of Nodes does not show
+/// yet.
 pub(crate) async fn uncordon_last_nodes(
     pass: &ReconcileContext<'_>,
     entries: &mut BTreeMap<String, NodeStatus>,
@@ -331,7 +333,7 @@ fn cordon_after_failure(
     }
 }
 
-/// Returns the state of the reboot of a node that has failed.
+/// Returns the reboot status of a failed node.
 fn reboot_after_failure(spec: &NodeOpSpec, entry: &NodeStatus) -> Option<RebootStatus> {
     if spec.reboot_on_success && !entry.step.is_some_and(NodeStep::has_started_reboot) {
         return Some(RebootStatus::Cancelled);

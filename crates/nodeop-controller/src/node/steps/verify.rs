@@ -1,4 +1,4 @@
-//! The step Verifying, which proves that a new Pod works on the node.
+//! The `Verifying` step, which proves that a new Pod can run on the node.
 
 use api_types::agent::UpgradeCode;
 use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep};

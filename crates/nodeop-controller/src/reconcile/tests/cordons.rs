@@ -2,7 +2,7 @@
 
 use super::*;
 
-// The only other worker is in progress, and still counts as a place for the node's Pods.
+// Node `b` stays cordoned because `a` can take its Pods, even though `a` is still in progress.
 #[tokio::test(start_paused = true)]
 async fn failed_preflight_keeps_earlier_cordon() {
     let mut world = World::new(&with_preflight(cordon()), &["a", "b"]);
@@ -86,7 +86,7 @@ async fn deleted_replaced_operation_leaves_failed_nodes_cordoned() {
     }
     assert!(world.get(NODE_OP).is_null());
     assert_eq!(world.claim_and_cordon("a"), (false, true));
-    // Without a successor, the sweep removes the cordon.
+    // Without a successor, `teardown::sweep` removes the cordon.
     world.sweep_for(90).await;
     assert_eq!(world.claim_and_cordon("a"), (false, false));
 }

@@ -1,4 +1,4 @@
-//! The sweep of claims and cordons that no operation needs.
+//! Tests the periodic cleanup of claims and cordons that no operation needs.
 
 use super::*;
 

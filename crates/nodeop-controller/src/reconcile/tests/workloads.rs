@@ -474,8 +474,8 @@ mod replicas {
         retry(&mut world).await;
         pass_verification(&mut world).await;
         world.reconcile_after(600).await;
-        // The release removes the record, so a pass that is repeated could not find the warning
-        // again.
+        // Releasing the node removes its workload record, so a pass that is repeated could not find
+        // the warning again.
         let writes: Vec<_> = world.server.requests();
         let position = |text: &str| {
             writes

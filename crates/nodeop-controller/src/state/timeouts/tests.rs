@@ -5,7 +5,8 @@ use super::*;
 use crate::state::entry::new_entry;
 use crate::testing::{at, node_op, parse};
 
-/// The spec of an operation, and the time that its controller has observed.
+/// An operation's spec, and the time during which its controller was the leader and could reach the
+/// API server.
 struct Case {
     spec: NodeOpSpec,
     observed: ObservedTime,
@@ -33,14 +34,15 @@ impl Case {
         }
     }
 
-    /// Returns an entry that has had this outcome since second 0.
+    /// Returns a status entry that has had this outcome since second 0.
     fn entry(&self, step: NodeStep, outcome: &StepOutcome) -> NodeStatus {
         let mut entry = new_entry(step, None, at(0));
         self.timeouts().record(&mut entry, outcome.clone(), at(0));
         entry
     }
 
-    /// Returns what ends a step that always has this outcome, and after how many seconds.
+    /// Repeats `outcome` until a timeout replaces it. Returns the elapsed seconds and the new
+    /// outcome, or `None` if the step never times out.
     fn end(&self, step: NodeStep, outcome: &StepOutcome) -> Option<(i64, StepOutcome)> {
         let entry = self.entry(step, outcome);
         (1..=10_000).chain([1_000_000]).find_map(|second| {
@@ -205,7 +207,7 @@ fn waiting_time_accumulates_within_step_loop() {
     for (second, outcome, expected) in [
         (0, wait(WaitReason::Draining), Some(70)),
         (5, wait(WaitReason::DrainBlocked), Some(70)),
-        // Another timer runs, and then none.
+        // The drain timer stops: first the `nodeReady` timer runs, and then no timer runs.
         (10, wait(WaitReason::NodeNotReady), Some(60)),
         (15, wait(WaitReason::ControlPlaneBusy), None),
         (1000, wait(WaitReason::Draining), Some(1060)),
@@ -297,7 +299,7 @@ fn shortened_reboot_timeout_waits_for_pod_deadline() {
     case.timeouts().record(&mut entry, reboot, at(0));
     case.spec.reboot_timeout_seconds = 60;
     assert_eq!(case.timeouts().remaining(&entry, None, at(100)), Some(500));
-    // The limit of the Pod extends no other timeout.
+    // The reboot Pod's deadline does not extend any other timeout.
     let verify = StepOutcome::Next(NodeStep::Verifying);
     case.timeouts().record(&mut entry, verify, at(100));
     assert_eq!(deadline(&entry), Some(at(130)));

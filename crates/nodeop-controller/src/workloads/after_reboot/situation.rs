@@ -29,7 +29,7 @@ pub(crate) struct Situation<'a> {
     /// If this reboot was a repair: the node whose repair comes next.
     pub(super) next_repair: Option<&'a str>,
     pub(super) min_ready: SignedDuration,
-    /// The time since the node has entered the step Soaking.
+    /// The time since the node has entered the `Soaking` step.
     pub(super) time_in_step: SignedDuration,
     pub(super) observed: &'a ObservedTime,
     pub(super) now: Timestamp,

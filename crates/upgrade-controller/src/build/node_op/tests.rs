@@ -43,7 +43,7 @@ fn example_spec_is_under_4_kib() {
     assert!(spec.len() < 4096, "{} bytes", spec.len());
 }
 
-/// The table in `docs/decisions/upgrades.md`.
+/// Checks the table in `docs/decisions/upgrades.md`.
 #[test]
 fn stage_determines_commands_and_disruption() {
     let only_recovery = "upgradeActive: false\nupgradeRecovery: true";
@@ -83,8 +83,8 @@ fn stage_determines_commands_and_disruption() {
     }
 }
 
-/// Each row: a field of the upgrade, a non-default value, and the corresponding field and value in
-/// the NodeOp.
+/// Each row contains a field of the upgrade, a non-default value, and the corresponding field and
+/// value in the NodeOp.
 const FIELDS: &str = "
 - [/image, 'quay.example/kairos:v9', /image, 'quay.example/kairos:v9']
 - [/image, 'i@sha256:a', /options/unknownDigest, Upgrade]
@@ -116,7 +116,7 @@ const FIELDS: &str = "
 - [/activeDeadlineSeconds, 90, /activeDeadlineSeconds, 90]
 ";
 
-/// Returns a spec in which each field has a value, so that its JSON contains all fields.
+/// Returns a spec in which every field is set, so that its JSON contains all fields.
 fn upgrade_of_both_systems() -> Value {
     let spec = "{image: i, imagePullSecrets: [], nodeSelector: {matchLabels: {c: d}}, \
                 excludePaths: [], allow: [], resources: {}, \

@@ -17,7 +17,7 @@ pub(super) fn finished(spec: &str, end: [&str; 2], nodes: &str) -> Fixture {
     fixture
 }
 
-/// Returns the nodes whose entries the next NodeOp starts with.
+/// Returns the nodes whose status entries the next NodeOp starts with.
 fn inherited(fixture: &Fixture) -> Vec<&str> {
     fixture
         .status()

@@ -145,7 +145,7 @@ fn failure_or_restart_excludes_new_nodes() {
     assert_eq!(fixture.reconcile(), "replaced, replaced recovery");
 }
 
-/// The registry may be back, and have another image than the one that the nodes have booted.
+/// The registry may be back, and serve a different image from the one that the nodes have booted.
 #[test]
 fn local_copies_require_known_digest() {
     let mut fixture = Fixture::with_status(BOTH, COMPLETED, NODES);

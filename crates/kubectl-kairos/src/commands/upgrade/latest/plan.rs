@@ -147,7 +147,7 @@ fn is_in_progress(upgrade: &Operation) -> bool {
     upgrade.status.has_started_node() && !upgrade.is_finished()
 }
 
-/// Returns `true` if the upgrade was edited, has failed anew or is in progress, so that a plan for
+/// Returns `true` if the upgrade was edited, has failed again or is in progress, so that a plan for
 /// `read` must not be carried out. Other status changes, such as a refreshed preview, do not count.
 pub(super) fn has_changed(read: &Operation, current: &Operation) -> bool {
     // The controller writes that annotation soon after the end of an attempt.
