@@ -35,7 +35,7 @@ const THREADS: usize = 2;
 const TIME_WITH_FAULTS: Duration = Duration::from_mins(15);
 const TIME_WITHOUT_FAULTS: Duration = Duration::from_hours(2);
 /// How long `teardown::sweep` gets to remove leftovers after the operation has ended.
-const TIME_OF_SWEEP: Duration = Duration::from_mins(3);
+const SWEEP_DURATION: Duration = Duration::from_mins(3);
 const NODES: [&str; 3] = ["cp-1", "cp-2", "worker"];
 
 /// The cluster, and what the rules have to know about earlier writes.
@@ -512,7 +512,7 @@ fn run(seed: u64) -> (Vec<String>, Option<String>) {
         cluster.lock().unwrap().calm_down();
         let end = async {
             let_the_cluster_continue(&cluster).await;
-            sleep(TIME_OF_SWEEP).await;
+            sleep(SWEEP_DURATION).await;
         };
         let all = select(Box::pin(lead(&cluster, &client)), Box::pin(end));
         drop(timeout(TIME_WITHOUT_FAULTS, all).await);

@@ -28,7 +28,7 @@ const INSTALLATION: &str = "KAIROS_E2E_K3S_INSTALLATION";
 /// workstation, ssh uses the test's key, `cargo xtask test` has built the installation bundle, and
 /// [`published_images`] replaces quay.io. `ip netns exec` creates a mount namespace, so the host's
 /// /etc/hosts is unchanged.
-const DIFFERENCES: &str = r#"set -e
+const SHELL_PRELUDE: &str = r#"set -e
 [ ! -e hosts ] || mount --bind hosts /etc/hosts
 ssh() { command ssh $SSH_OPTIONS "$@"; }
 scp() { command scp $SSH_OPTIONS "$@"; }
@@ -142,7 +142,7 @@ impl Workstation {
     async fn run(&self, command: &str) -> anyhow::Result<String> {
         let running = Command::new("ip")
             .args(["netns", "exec", &self.network_namespace, "sh", "-c"])
-            .arg(format!("{DIFFERENCES}{command}"))
+            .arg(format!("{SHELL_PRELUDE}{command}"))
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
             .current_dir(&self.directory)
             .stdin(Stdio::null())

@@ -60,7 +60,7 @@ pub(crate) async fn flat_manifests_are_built(cluster: &Cluster, fixture: &Fixtur
             if types.is_some_and(|types| types.kind == "OSArtifact") {
                 let name = object.name_any();
                 fixture.volume(&format!("{name}-artifacts")).await;
-                builds.push(async move { is_built(fixture, &name).await }.boxed_local());
+                builds.push(async move { assert_built(fixture, &name).await }.boxed_local());
             }
         }
     }
@@ -88,7 +88,7 @@ async fn supply(fixture: &Fixture) {
     fixture.secret("private-registry-secret", kind, login).await;
 }
 
-async fn is_built(fixture: &Fixture, name: &str) {
+async fn assert_built(fixture: &Fixture, name: &str) {
     let (_, expected) = FILES.iter().find(|(known, _)| *known == name).unwrap();
     let status = fixture.end_ready(name).await;
     let files: Vec<&str> = status.artifacts.iter().map(|file| &*file.file).collect();

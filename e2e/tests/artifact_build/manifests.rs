@@ -15,7 +15,7 @@ use kube::api::LogParams;
 use serde_json::json;
 
 use super::fixture::{Fixture, run_all};
-use super::servers::{TOKEN, is_pushed};
+use super::servers::{TOKEN, assert_pushed};
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/compat/nested");
 /// The manifest that needs a node with another architecture.
@@ -92,9 +92,9 @@ pub(crate) async fn nested_manifests_are_built(
         fixture.volume(&format!("{name}-artifacts")).await;
         let build = async move {
             if manifest == JETSON {
-                is_without_a_node(fixture, &name).await;
+                assert_unschedulable(fixture, &name).await;
             } else {
-                is_built(fixture, &manifest, &name).await;
+                assert_built(fixture, &manifest, &name).await;
             }
         };
         builds.push(build.boxed_local());
@@ -142,7 +142,7 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}
     cluster.apply_yaml(pvc).await.unwrap();
 }
 
-async fn is_built(fixture: &Fixture, manifest: &str, name: &str) {
+async fn assert_built(fixture: &Fixture, manifest: &str, name: &str) {
     let Some((_, expected)) = FILES.iter().find(|(known, _)| *known == manifest) else {
         panic!("{manifest} is new: write its files into FILES")
     };
@@ -151,7 +151,7 @@ async fn is_built(fixture: &Fixture, manifest: &str, name: &str) {
     assert_eq!(files.join(" "), expected.replace("NAME", name));
 }
 
-async fn is_without_a_node(fixture: &Fixture, name: &str) {
+async fn assert_unschedulable(fixture: &Fixture, name: &str) {
     let artifacts = fixture.artifacts();
     let mut message = String::new();
     let is_reported = wait::until(async || {
@@ -198,7 +198,7 @@ async fn registry_proxy_and_exporter_are_used(cluster: &Cluster, fixture: &Fixtu
     let artifacts = fixture.artifacts();
     let pushed = artifacts.get("base-and-dockerfile").await.unwrap();
     let image = "registry.example:5000/edge/debian";
-    is_pushed(cluster, &pushed.status.unwrap(), image, "v1.4.0").await;
+    assert_pushed(cluster, &pushed.status.unwrap(), image, "v1.4.0").await;
 
     let pods = fixture.pods();
     let log = pods.logs("proxy", &LogParams::default()).await.unwrap();

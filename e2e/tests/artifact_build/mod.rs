@@ -27,9 +27,9 @@ use site::Load::{FewBuilds, ManyBuilds};
 use site::{own, shared};
 
 #[test]
-fn web_ui_builds_receives_and_cancels() {
+fn web_ui_can_build_receive_files_and_cancel() {
     shared(FewBuilds, async |site| {
-        web_ui::web_ui_builds_receives_and_cancels(&site.cluster, &site.fixture).await;
+        web_ui::web_ui_can_build_receive_files_and_cancel(&site.cluster, &site.fixture).await;
     });
 }
 

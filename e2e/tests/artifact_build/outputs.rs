@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::fixture::{Driver, Fixture};
 use super::images::{self, KAIROS, REGISTRY, in_registry};
-use super::servers::{PUSHED, is_pushed};
+use super::servers::{PUSHED, assert_pushed};
 
 pub(crate) const TOKEN: &str = "correct-horse-battery";
 
@@ -80,7 +80,7 @@ pub(crate) async fn concurrent_builds_have_one_system_each(cluster: &Cluster, fi
     }
     for name in ["a", "b"] {
         let status = fixture.end_ready(name).await;
-        is_pushed(
+        assert_pushed(
             cluster,
             &status,
             &format!("{PUSHED}/edge/{namespace}/{name}"),

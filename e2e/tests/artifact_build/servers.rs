@@ -118,7 +118,12 @@ async fn server(fixture: &Fixture, name: &str, port: u16, command: &str) {
 }
 
 /// Checks that the status names the image `name`, and that the registry has it under this tag.
-pub(crate) async fn is_pushed(cluster: &Cluster, status: &OSArtifactStatus, name: &str, tag: &str) {
+pub(crate) async fn assert_pushed(
+    cluster: &Cluster,
+    status: &OSArtifactStatus,
+    name: &str,
+    tag: &str,
+) {
     let (_, repository) = name.split_once('/').unwrap();
     let url = format!("http://{PUSHED}/v2/{repository}/manifests/{tag}");
     let manifest = cluster.get(&url).await.unwrap();
@@ -157,5 +162,5 @@ pub(crate) async fn push_uses_login_and_tls(
     });
     fixture.create("push", spec).await;
     let status = fixture.end_ready("push").await;
-    is_pushed(cluster, &status, &format!("{host}/edge/tls"), "v1").await;
+    assert_pushed(cluster, &status, &format!("{host}/edge/tls"), "v1").await;
 }

@@ -32,7 +32,10 @@ struct WebUi<'a> {
     fixture: &'a Fixture,
 }
 
-pub(crate) async fn web_ui_builds_receives_and_cancels(cluster: &Cluster, fixture: &Fixture) {
+pub(crate) async fn web_ui_can_build_receive_files_and_cancel(
+    cluster: &Cluster,
+    fixture: &Fixture,
+) {
     let found = tokio::task::spawn_blocking(|| assets::kairos_binary("auroraboot"));
     let Some(binary) = found.await.unwrap().unwrap() else {
         println!("the web UI is not tested: supply auroraboot with --kairos-tools");

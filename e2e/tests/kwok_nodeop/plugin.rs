@@ -527,7 +527,7 @@ async fn missing_controller_is_named_with_helm_value() {
 }
 
 #[tokio::test]
-async fn one_command_creates_previews_and_repairs_upgrade() {
+async fn upgrade_command_can_create_preview_and_edit() {
     const FIXED: &str = "registry.example.com/kairos:v3";
     let world = World::new(cluster().await, "plugin-edit").await;
     let nodes = world.nodes(1, &[]).await;
@@ -809,7 +809,7 @@ async fn serve_tags(listener: &TcpListener, tags: &[&str]) {
 
 /// The image 1.20.0 fails its preflight, which leaves the node unchanged.
 #[tokio::test]
-async fn latest_survives_withdrawals_and_failed_preflight() {
+async fn upgrade_latest_handles_deleted_tags_and_failed_preflight() {
     let world = World::new(cluster().await, "plugin-versions").await;
     let nodes = world.nodes(1, &[]).await;
     let upgrades = world.api::<NodeOpUpgrade>();

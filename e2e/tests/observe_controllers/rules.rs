@@ -91,7 +91,7 @@ fn alert_tests_use_real_series() {
 }
 
 #[test]
-fn every_alert_fires_stays_and_resolves() {
+fn every_alert_has_firing_and_resolving_test() {
     let tests = items(&test_files(), "tests");
     let groups = items(&rule_files(), "groups");
     let alerts = groups

@@ -22,7 +22,7 @@ use std::fmt;
 
 pub use self::bad_image::{BadImage, DefectKind};
 pub use self::cluster::Cluster;
-use self::known_limit::KnownLimit;
+use self::known_limit::KnownLimitation;
 pub use self::reference::Verdict;
 pub use self::unattended::{Morning, Release, Rollback, unattended};
 use crate::run::Controllers;
@@ -99,7 +99,7 @@ pub fn compare(cluster: &Cluster, controllers: Controllers) -> Comparison {
     }
 }
 
-/// Runs the upgrade again with the workaround for each [`KnownLimit`] in `found`. A limitation
+/// Runs the upgrade again with the workaround for each [`KnownLimitation`] in `found`. A limitation
 /// counts as a violation if the new run hits it again, or has a new violation.
 fn try_remedies(
     mut found: Vec<Counterexample>,
@@ -107,7 +107,7 @@ fn try_remedies(
 ) -> Vec<Counterexample> {
     let reported: Vec<String> = found.iter().map(|case| case.class.clone()).collect();
     for case in &mut found {
-        let Some(limit) = KnownLimit::from_class(&case.class) else {
+        let Some(limit) = KnownLimitation::from_class(&case.class) else {
             continue;
         };
         if !case.cluster.remedies.contains(&limit) {
@@ -149,7 +149,7 @@ impl Counterexample {
 
     /// Returns `true` if this is a documented limitation whose workaround has worked.
     pub fn is_limit(&self) -> bool {
-        KnownLimit::from_class(&self.class).is_some()
+        KnownLimitation::from_class(&self.class).is_some()
     }
 
     /// Returns `true` for the G6 and G9 findings of the comparison, which unlucky timing can cause.

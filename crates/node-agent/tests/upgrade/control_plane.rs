@@ -298,7 +298,7 @@ fn rollback_after_success_requires_no_components() {
 }
 
 #[test]
-fn allow_accepts_disabled_component() {
+fn allowed_missing_component_only_warns() {
     let node = control_plane_node(K0S);
     upgrade(&node, &without(10259));
     let outcome = node.run(&["verify", "MissingComponent"]);

@@ -361,7 +361,7 @@ fn retry_and_fallback_keep_running_system() {
 }
 
 #[test]
-fn up_to_date_requires_next_boot() {
+fn up_to_date_only_if_image_boots_next() {
     let node = Node::new();
     node.upgrade();
     node.offer("v1");

@@ -327,7 +327,7 @@ mod verification {
     // In its second boot, the watchdog sets the same variables as a rollback, and resets them when
     // it ends.
     #[test]
-    fn retiring_watchdog_keeps_variables_of_rollback() {
+    fn watchdog_exit_keeps_rollback_boot_variables() {
         let machine = upgraded("0 joined");
         machine.write("event", "kill -9 0\n");
         machine.boot();

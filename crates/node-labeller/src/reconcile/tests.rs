@@ -265,7 +265,7 @@ async fn failed_patch_is_retried_without_new_pod() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn disabled_or_unwatched_node_loses_pod() {
+async fn pod_of_disabled_or_removed_node_is_deleted() {
     let fixture = Fixture::with_pod().await;
     let labels = json!({"kairos.io/managed": "false"});
     fixture.change(NODE, &json!({"metadata": {"labels": labels}}));

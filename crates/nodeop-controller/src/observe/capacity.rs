@@ -66,7 +66,7 @@ mod tests {
     use crate::testing::parse;
 
     #[test]
-    fn node_loses_pods_from_drain_until_soak() {
+    fn is_losing_pods_from_draining_until_soaking() {
         for (step, expected) in [
             ("Preflight", false),
             ("Draining", true),

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn coverage_lasts_until_new_result() {
+    fn covered_by_is_cleared_by_new_result() {
         let ended = |second| NodeOpUpgradeStatus {
             phase: Some(UpgradePhase::Failed),
             completion_time: Some(Time(at(second))),

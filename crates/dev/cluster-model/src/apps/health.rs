@@ -10,7 +10,7 @@ impl App {
     /// Returns the health check on the application's owner, if the upgrade has one.
     pub(crate) fn health_check(&self) -> Option<Value> {
         let (api_version, kind, expression) = match self.owner {
-            _ if !self.is_checked => return None,
+            _ if !self.has_health_check => return None,
             Owner::NodeProcess((version, kind)) => {
                 (version, kind, "object.status.currentState == 'running'")
             }
@@ -31,7 +31,7 @@ impl App {
 impl World {
     /// Writes the status that [`App::health_check`] reads. Nothing else reads it.
     pub(super) fn publish_health(&mut self, index: usize) {
-        if !self.apps.all[index].is_checked {
+        if !self.apps.all[index].has_health_check {
             return;
         }
         let App {

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use super::cluster::{Cluster, Defect, Fix};
-use super::known_limit::KnownLimit;
+use super::known_limit::KnownLimitation;
 use super::upgrade::End;
 use crate::run::{Controllers, run_until};
 use crate::scenario::{MAIN, OLD_IMAGE, Operation};
@@ -72,7 +72,7 @@ pub struct BadImage {
 enum Stage {
     BadImage,
     /// The fix is installed only on the nodes that run the bad image. This is the workaround for
-    /// [`KnownLimit::LostDevice`].
+    /// [`KnownLimitation::LostDevice`].
     FixOfUpgradedNodes,
     Fix,
 }
@@ -119,7 +119,7 @@ pub(super) fn run(
             (_, end) => {
                 let class = format!("G6 fix-{}", end.name());
                 world.report(
-                    world.limit_of_fix(cluster),
+                    world.limitation_blocking_fix(cluster),
                     &class,
                     &world.upgrade_message(),
                 );
@@ -245,7 +245,7 @@ impl Spread {
                 let grace = match cluster.concurrency {
                     // Further nodes may start until the node that has lost the workload fails.
                     Some(_) => cluster.timeouts.total(),
-                    None if world.apps.all[app].is_checked => HEALTH_CACHE,
+                    None if world.apps.all[app].has_health_check => HEALTH_CACHE,
                     None => 0,
                 };
                 if world.now > since + grace {
@@ -357,9 +357,9 @@ impl Spread {
             if world.machines[node].boot == 1 && (reason == "WorkloadsNotReady" || !may_be_blocked)
             {
                 let limit = match self.damage.apps.first() {
-                    Some(&app) if world.apps.all[app].is_checked => continue,
+                    Some(&app) if world.apps.all[app].has_health_check => continue,
                     Some(&app) => self.limit(world, app),
-                    None => world.limit_of_progress(),
+                    None => world.limitation_blocking_progress(),
                 };
                 let explanation = format!("{node} fails with {reason}, and has not rebooted");
                 world.report(limit, "G9 bad-image-fails-unchanged-node", &explanation);
@@ -369,23 +369,23 @@ impl Spread {
 
     /// Returns the known limitation that hides the damage of this application from the operator, if
     /// any.
-    fn limit(&self, world: &World, index: usize) -> Option<KnownLimit> {
+    fn limit(&self, world: &World, index: usize) -> Option<KnownLimitation> {
         let app = &world.apps.all[index];
         if app.function == Function::Addon {
-            (app.change_delay > 0).then_some(KnownLimit::BrokenAddon)
+            (app.change_delay > 0).then_some(KnownLimitation::BrokenAddon)
         } else if app.function == Function::Webhook
             && world
                 .failed_nodes()
                 .values()
                 .any(|reason| reason == "PodRejected")
         {
-            Some(KnownLimit::BrokenWebhook)
+            Some(KnownLimitation::BrokenWebhook)
         } else if world.has_failing_pods(index) {
-            Some(KnownLimit::FailedPods)
+            Some(KnownLimitation::FailedPods)
         } else {
             let is_rolled = self.degraded_by_rollout.contains(&index)
                 || self.damage.only_rolled.contains(&index);
-            is_rolled.then_some(KnownLimit::ConcurrentRollout)
+            is_rolled.then_some(KnownLimitation::ConcurrentRollout)
         }
     }
 
@@ -397,7 +397,7 @@ impl Spread {
     /// Reports a violation unless the application has a health check. A health check only keeps
     /// further nodes from starting, and does not fail any node.
     fn report_unless_checked(&self, world: &mut World, class: &str, app: usize, event: &str) {
-        if !world.apps.all[app].is_checked {
+        if !world.apps.all[app].has_health_check {
             self.report(world, class, app, event);
         }
     }
@@ -411,11 +411,11 @@ impl World {
         };
         // No node has failed, so the health checks that were added as a workaround would also block
         // the upgrade to the fixed image.
-        if self.apps.all.iter().any(|app| app.is_checked) {
+        if self.apps.all.iter().any(|app| app.has_health_check) {
             spec["healthChecks"] = json!(null);
         }
         let mut stage = Stage::Fix;
-        if cluster.remedies.contains(&KnownLimit::LostDevice) {
+        if cluster.remedies.contains(&KnownLimitation::LostDevice) {
             stage = Stage::FixOfUpgradedNodes;
             spec["nodeSelector"] = json!({"matchLabels": {"pool": "upgraded"}});
             let patch = json!({"metadata": {"labels": {"pool": "upgraded"}}});

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::known_limit::KnownLimit;
+use super::known_limit::KnownLimitation;
 use crate::catalog::{Entry, is_default};
 use crate::scenario::{NAMESPACE, Operation, Role, Scenario, Shape};
 use crate::setting::Setting;
@@ -59,7 +59,7 @@ pub struct Cluster {
     pub(super) fault: Option<RequestFault>,
     /// The known limitations whose workarounds the administrator applies.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(super) remedies: Vec<KnownLimit>,
+    pub(super) remedies: Vec<KnownLimitation>,
     /// Whether the upgrade with a good image has to complete even if `kubectl drain` does not.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) must_complete: bool,
@@ -206,7 +206,7 @@ impl Cluster {
         world.apps.broken_pods = self.broken_pods;
         world.apps.exempt_namespace = self
             .remedies
-            .contains(&KnownLimit::BrokenWebhook)
+            .contains(&KnownLimitation::BrokenWebhook)
             .then_some(NAMESPACE);
         let hosts = self.shape().untainted();
         let mut large = Vec::new();
@@ -220,7 +220,7 @@ impl Cluster {
                     app.change_delay = ADDON_DELAY;
                 }
                 for limit in &self.remedies {
-                    limit.apply_remedy(&mut app, &hosts);
+                    limit.apply_workaround(&mut app, &hosts);
                 }
                 world.log(format!("{} runs on {}", app.name, app.nodes.join(", ")));
                 world.add_app(&app);

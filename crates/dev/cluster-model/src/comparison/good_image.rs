@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::cluster::Cluster;
-use super::known_limit::{KnownLimit, is_single_and_rolled};
+use super::known_limit::{KnownLimitation, is_single_and_rolled};
 use super::reference::{Reference, Verdict};
 use super::upgrade::End;
 use crate::machines::claimant;
@@ -49,7 +49,7 @@ pub(super) fn run(
         let limit = if cluster.must_complete {
             None
         } else {
-            world.limit_of_progress()
+            world.limitation_blocking_progress()
         };
         world.report(limit, &format!("G6 good-image-{class}"), &explanation);
         true
@@ -110,7 +110,7 @@ impl World {
             .collect();
         for app in outages {
             let limit =
-                is_single_and_rolled(&self.apps.all[app]).then_some(KnownLimit::SingleReplica);
+                is_single_and_rolled(&self.apps.all[app]).then_some(KnownLimitation::SingleReplica);
             let name = &self.apps.all[app].name;
             let explanation = format!("{name} has no serving Pod, and always had one with kubectl");
             self.report(limit, "G9 outage", &explanation);

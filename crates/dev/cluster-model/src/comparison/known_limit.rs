@@ -11,7 +11,7 @@ use crate::state::app::{App, Change, Function, Owner, Placement, UnhealthyPods};
     Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, VariantArray, strum::Display,
 )]
 #[strum(serialize_all = "kebab-case")]
-pub(super) enum KnownLimit {
+pub(super) enum KnownLimitation {
     /// A broken addon rolls out after the soak of the first control-plane node.
     BrokenAddon,
     /// The image breaks every replica of a webhook that has to admit the Pods of the fix.
@@ -34,7 +34,7 @@ pub(super) enum KnownLimit {
     UnhealthyPodBudget,
 }
 
-impl KnownLimit {
+impl KnownLimitation {
     pub(super) fn class(self) -> String {
         format!("limit {self}")
     }
@@ -48,13 +48,14 @@ impl KnownLimit {
 
     /// Applies this limitation's workaround to an application. `hosts` are the nodes without a
     /// taint.
-    pub(super) fn apply_remedy(self, app: &mut App, hosts: &[&'static str]) {
+    pub(super) fn apply_workaround(self, app: &mut App, hosts: &[&'static str]) {
         match self {
             Self::BrokenAddon | Self::ConcurrentRollout => {
-                app.is_checked |= app.owner == Owner::Deployment && app.harm.is_some();
+                app.has_health_check |= app.owner == Owner::Deployment && app.harm.is_some();
             }
             Self::FailedPods => {
-                app.is_checked |= matches!(app.owner, Owner::NodeProcess(_) | Owner::Machine(_));
+                app.has_health_check |=
+                    matches!(app.owner, Owner::NodeProcess(_) | Owner::Machine(_));
             }
             Self::CrowdedClients if app.function == Function::Client => spread(app, hosts),
             Self::CrowdedPostgres if app.function == Function::Postgres => spread(app, hosts),

@@ -1,12 +1,12 @@
 //! Finds the documented limitation that explains a violation.
 
 use super::cluster::Cluster;
-use super::known_limit::KnownLimit;
+use super::known_limit::KnownLimitation;
 use crate::state::app::{App, Function, Harm, Storage};
 use crate::world::World;
 
 impl Cluster {
-    pub(super) fn with_remedy(&self, limit: KnownLimit) -> Self {
+    pub(super) fn with_remedy(&self, limit: KnownLimitation) -> Self {
         let mut cluster = self.clone();
         cluster.remedies.push(limit);
         cluster
@@ -15,16 +15,21 @@ impl Cluster {
 
 impl World {
     /// Reports a violation: as the known limitation that explains it, or else under `class`.
-    pub(super) fn report(&mut self, limit: Option<KnownLimit>, class: &str, explanation: &str) {
+    pub(super) fn report(
+        &mut self,
+        limit: Option<KnownLimitation>,
+        class: &str,
+        explanation: &str,
+    ) {
         self.violate(
-            limit.map_or_else(|| class.to_owned(), KnownLimit::class),
+            limit.map_or_else(|| class.to_owned(), KnownLimitation::class),
             explanation,
         );
     }
 
     /// Returns the known limitation that may have stopped or delayed an upgrade, whatever its
     /// image.
-    pub(super) fn limit_of_progress(&self) -> Option<KnownLimit> {
+    pub(super) fn limitation_blocking_progress(&self) -> Option<KnownLimitation> {
         let is_crowded = |app: &App| {
             let has_two = |node| app.nodes.iter().filter(|home| *home == node).count() == 2;
             app.function == Function::Postgres
@@ -36,11 +41,11 @@ impl World {
                     .any(|node| has_two(node) && self.has_drain_timed_out(node))
         };
         if self.apps.all.iter().any(is_crowded) {
-            Some(KnownLimit::CrowdedPostgres)
+            Some(KnownLimitation::CrowdedPostgres)
         } else {
             (0..self.apps.all.len())
                 .any(|app| self.was_crowded_with_database(app))
-                .then_some(KnownLimit::CrowdedClients)
+                .then_some(KnownLimitation::CrowdedClients)
         }
     }
 
@@ -65,13 +70,13 @@ impl World {
     }
 
     /// Returns the known limitation that may have blocked the upgrade to the fixed image.
-    pub(super) fn limit_of_fix(&self, cluster: &Cluster) -> Option<KnownLimit> {
+    pub(super) fn limitation_blocking_fix(&self, cluster: &Cluster) -> Option<KnownLimitation> {
         (0..self.apps.all.len())
             .find_map(|app| self.limit_of_repair(app, cluster))
-            .or_else(|| self.limit_of_progress())
+            .or_else(|| self.limitation_blocking_progress())
     }
 
-    fn limit_of_repair(&self, index: usize, cluster: &Cluster) -> Option<KnownLimit> {
+    fn limit_of_repair(&self, index: usize, cluster: &Cluster) -> Option<KnownLimitation> {
         let app = &self.apps.all[index];
         if app.harm? == Harm::NoDevice
             && app.pdb.is_some()
@@ -81,7 +86,7 @@ impl World {
                 .keys()
                 .any(|node| self.has_drain_timed_out(node))
         {
-            return Some(KnownLimit::LostDevice);
+            return Some(KnownLimitation::LostDevice);
         }
         let broken = self.broken_members(index);
         let is_held = broken.iter().any(|member| {
@@ -94,15 +99,15 @@ impl World {
             // No node has failed because of these Pods, so a health check blocks the fix too.
             self.failed_nodes()
                 .is_empty()
-                .then_some(KnownLimit::FailedPods)
+                .then_some(KnownLimitation::FailedPods)
         } else if is_held
             && self.apps.longhorn_copies.is_some()
             && app.storage == Some(Storage::Attached)
         {
-            Some(KnownLimit::UnhealthyPodBudget)
+            Some(KnownLimitation::UnhealthyPodBudget)
         } else {
             (app.function == Function::Webhook && self.serving_replicas(index) == 0)
-                .then_some(KnownLimit::BrokenWebhook)
+                .then_some(KnownLimitation::BrokenWebhook)
         }
     }
 }

@@ -173,7 +173,7 @@ pub(crate) struct App {
     /// Time from the first boot of an image until `change` happens.
     pub(crate) change_delay: Seconds,
     /// Whether the upgrade has a health check on its owner.
-    pub(crate) is_checked: bool,
+    pub(crate) has_health_check: bool,
     /// What the bad image does to the application.
     pub(crate) harm: Option<Harm>,
 }

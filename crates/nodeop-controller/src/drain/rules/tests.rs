@@ -292,7 +292,7 @@ fn pinned_pod_frees_awaited_volume() {
 }
 
 #[test]
-fn ready_replica_is_spare_if_it_can_return() {
+fn pinned_ready_pod_gets_spare_replica_rule() {
     assert_eq!(rule(&[pinned(), open_pdb()]), Rule::SpareReplica);
     assert_eq!(
         rule(&[pinned(), Given::ServedElsewhere]),

@@ -226,7 +226,7 @@ fn failed(
         set_warning(entry, NodeReason::Rebooted, None);
         return StepOutcome::Failed(FailureReason::Rebooted, message.to_owned());
     }
-    let cause = cause_of_ending(entry, job);
+    let cause = termination_cause(entry, job);
     let was_ended = cause.is_some() || reason == DEADLINE_EXCEEDED;
     if (was_ended && pods.is_empty() && !has_had_pods(job)) || has_only_failed_in_init(job, pods) {
         entry.state = Some(NodeState::Unchanged);
@@ -299,7 +299,7 @@ fn has_had_pods(job: &Job) -> bool {
 
 /// Returns why the controller has ended the Job, if it has. The cause comes from the status entry,
 /// because the Pods of the Job only show that they were deleted.
-fn cause_of_ending(entry: &NodeStatus, job: &Job) -> Option<(WaitReason, String)> {
+fn termination_cause(entry: &NodeStatus, job: &Job) -> Option<(WaitReason, String)> {
     let reason = WaitReason::recorded_in(entry).filter(|reason| {
         matches!(
             reason,
@@ -325,7 +325,7 @@ async fn unfinished(
         let message = format!("The node is not Ready, and the command may still run: {cause}.");
         return wait(WaitReason::NodeNotReady, message);
     }
-    if let Some((reason, message)) = cause_of_ending(entry, job) {
+    if let Some((reason, message)) = termination_cause(entry, job) {
         return wait(reason, message);
     }
     let Some(pod) = pod else {
@@ -421,7 +421,7 @@ async fn enforce_deadline(
         return Ok(outcome);
     };
     let exit = pod.and_then(|pod| state(pod, CONTAINER_NAME)?.terminated.as_ref());
-    let is_ended = cause_of_ending(entry, job).is_some();
+    let is_ended = termination_cause(entry, job).is_some();
     if !is_ended {
         let has_succeeded =
             *reason == WaitReason::SidecarRunning && exit.is_some_and(|exit| exit.exit_code == 0);

@@ -291,7 +291,7 @@ mod operators {
 
     // The primary of two instances and Longhorn's Pod have the same PDB, but get no such advice.
     #[tokio::test(start_paused = true)]
-    async fn single_instance_is_told_to_add_another() {
+    async fn blocked_drain_suggests_second_instance() {
         let pvc = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data"}});
         for (volumes, has_standby, expected) in [
             (json!([pvc]), false, true),

@@ -185,7 +185,7 @@ async fn advancing_drain_ignores_previously_broken_pod() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bad_image_reaches_one_node_even_in_retry() {
+async fn bad_image_stays_on_first_node_after_retry() {
     let mut world = failing_replacement(&json!({}), |_| {}).await;
     set_state(
         &world,

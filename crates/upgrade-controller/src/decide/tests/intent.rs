@@ -305,7 +305,7 @@ fn new_selector_rechecks_only_active_systems() {
 }
 
 #[test]
-fn failure_under_new_selector_is_retried_by_name() {
+fn retry_includes_node_that_failed_after_selector_edit() {
     let mut fixture = finished("image: i", COMPLETED, "a: {phase: Completed}");
     fixture.edit("image: i\nnodeSelector: {matchLabels: {b: c}}");
     fixture.reconcile();

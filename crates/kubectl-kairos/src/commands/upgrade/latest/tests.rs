@@ -630,7 +630,7 @@ mod approval {
 
     /// A mirror may lack what shows the approval, but Kairos' own repository may not.
     #[tokio::test]
-    async fn publisher_gets_no_benefit_of_doubt() {
+    async fn official_repository_requires_approved_release() {
         let nodes = [hadron("a", "4.5.0/1.36.5")];
         let current = format!("quay.io/kairos/hadron:{}", tag("4.5.0/1.36.5"));
         let upgrade = completed(&current, &[]);
