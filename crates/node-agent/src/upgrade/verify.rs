@@ -29,7 +29,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         Ok(Exit::failure(result(code, cause).with_next_step(next_step)))
     };
     // Two builds may have the same version, which then tells neither of them apart.
-    let (new, previous) = if wanted == running && target.boot.state != BootState::Active {
+    let (new, previous) = if wanted == running && target.boot.state == BootState::Passive {
         (None, None)
     } else {
         (wanted.as_deref(), running.as_deref())
