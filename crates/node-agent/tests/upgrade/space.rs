@@ -13,12 +13,12 @@ case $2 in
 esac
 "#;
 /// Reports 1 GiB free on the partitions, and an empty disk for images.
-const DF: &str = r#"#!/bin/sh
+const DF: &str = r"#!/bin/sh
 case $1 in
 */image) echo /dev/vda5 5242880 0 5242880 0% / ;;
 *) echo /dev/vda4 5242880 4194304 0 99% /state ;;
 esac
-"#;
+";
 /// Prints the contents of the files `systems` and `features`, and reports 1 GiB free.
 const DEBUGFS: &str = r#"#!/bin/sh
 case "$1 $2" in
