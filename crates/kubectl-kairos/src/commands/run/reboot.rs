@@ -58,7 +58,17 @@ pub(super) fn outage(command: &[&str]) -> Option<Outage> {
     let is_kubernetes =
         |unit: &&str| KUBERNETES_SERVICES.contains(&unit.trim_end_matches(".service"));
     match (file_name(path), &operands[..]) {
-        ("sh" | "bash" | "ash" | "dash", [script, ..]) => script_outage(script),
+        ("sh" | "bash" | "ash" | "dash", operands) => {
+            // The name of an option, as in `-o pipefail`, may come before the script.
+            let is_option_name = |operand: &&str| {
+                args.windows(2).any(|pair| {
+                    matches!(pair, [flag, value]
+                        if flag.starts_with('-') && flag.ends_with('o') && value == operand)
+                })
+            };
+            let script = operands.iter().copied().find(|arg| !is_option_name(arg))?;
+            script_outage(script)
+        }
         _ if has_flag(&["--help"]) => None,
         ("reboot", _)
         | ("systemctl", ["reboot" | "soft-reboot" | "kexec", ..])
@@ -165,6 +175,8 @@ mod tests {
             ("(sleep 5; reboot) &", true),
             ("if test -f /run/needed; then reboot; fi", true),
             ("bash -lc 'init 6'", true),
+            ("bash -euo pipefail -c reboot", true),
+            ("bash -c 'echo $0' reboot", false),
             ("kairos-agent upgrade --reboot", true),
             ("sudo last reboot", false),
             ("reboot --help", false),
