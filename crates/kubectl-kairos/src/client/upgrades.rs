@@ -175,8 +175,13 @@ async fn only(
 /// Also recognizes the NodeOps that have no label of their upgrade, as the check of a preview.
 fn belongs_to_upgrade(node_op: &Operation) -> bool {
     let kind = Kind::Upgrade.api_resource().kind;
-    let mut owners = node_op.metadata.owner_references.iter().flatten();
-    node_op.parent_upgrade().is_some() || owners.any(|owner| owner.kind == kind)
+    node_op.parent_upgrade().is_some()
+        || node_op
+            .metadata
+            .owner_references
+            .iter()
+            .flatten()
+            .any(|owner| owner.kind == kind)
 }
 
 #[cfg(test)]

@@ -128,7 +128,7 @@ pub(crate) fn describe(upgrade: &NodeOpUpgrade) -> ObjectSeries {
         .collect()
 }
 
-/// Returns how far a failed node is on its way back to its previous image, if it is on that way.
+/// Returns the state of a failed node's rollback or fallback, if it has one.
 fn rollback_state(
     status: &NodeOpUpgradeStatus,
     name: &str,

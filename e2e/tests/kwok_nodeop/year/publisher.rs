@@ -58,8 +58,9 @@ impl Publisher {
 
     /// Returns the newest good release that is still offered.
     pub(super) fn last_good(&self) -> Release {
-        let mut offered = self.offered.iter();
-        *offered
+        *self
+            .offered
+            .iter()
             .rfind(|release| release.quality == Quality::Good)
             .unwrap()
     }

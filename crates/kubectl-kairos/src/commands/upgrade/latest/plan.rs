@@ -75,9 +75,12 @@ impl Stage {
                 command("status")
             );
         };
-        let mut conditions = status.conditions.iter();
+        let is_restored = status
+            .conditions
+            .iter()
+            .any(|condition| condition.reason == Reason::Restored);
         ensure!(
-            !conditions.any(|condition| condition.reason == Reason::Restored),
+            !is_restored,
             "{upgrade} was restored without its history, so the newest image may be one that has \
              failed before. Nothing was changed. Set an image by hand, or retry the upgrade to \
              accept that."
@@ -97,8 +100,10 @@ impl Stage {
         let reason =
             conditions::find(&status.conditions, types::FAILED).and_then(Reason::from_condition);
         let failed = || {
-            let nodes = status.node_statuses.iter();
-            nodes.filter(|(_, node)| node.phase == NodePhase::Failed)
+            status
+                .node_statuses
+                .iter()
+                .filter(|(_, node)| node.phase == NodePhase::Failed)
         };
         // An administrator has canceled the attempt or replaced it by another upgrade, or a
         // recovery system may be half written.
@@ -190,8 +195,10 @@ pub(super) fn preceding_attempt(upgrade: &Operation) -> Option<&HistoryEntry> {
     if status.node_statuses.values().any(has_image) {
         return None;
     }
-    let mut history = status.history.iter();
-    let preceding = history.find(|entry| entry.image != upgrade.image())?;
+    let preceding = status
+        .history
+        .iter()
+        .find(|entry| entry.image != upgrade.image())?;
     preceding.is_completed().then_some(preceding)
 }
 
