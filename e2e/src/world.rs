@@ -320,7 +320,7 @@ where
     }
 
     /// Waits for an Event about the object with this reason and text.
-    pub async fn event(&self, name: &str, reason: &str, expected: &str) {
+    pub async fn wait_for_event(&self, name: &str, reason: &str, expected: &str) {
         let events = self.api::<Event>();
         self.eventually(
             &format!("an Event {reason} with \"{expected}\""),

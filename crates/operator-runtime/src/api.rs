@@ -411,7 +411,7 @@ fn describe<K: Namespaced>(object: &K) -> String {
     format!("{kind} {namespace}/{}", object.name_any())
 }
 
-fn post<K: Namespaced + Serialize>(object: &K, params: &PostParams) -> untrusted::Prepared {
+fn post<K: Namespaced + Serialize>(object: &K, params: &PostParams) -> untrusted::RequestResult {
     Request::new(K::url_path(&(), object.meta().namespace.as_deref()))
         .create(params, json!(object).to_string().into_bytes())
 }

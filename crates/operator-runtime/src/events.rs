@@ -161,7 +161,7 @@ impl EventRecorder {
         }
     }
 
-    async fn request(&self, request: untrusted::Prepared) -> Result<(), ApiError> {
+    async fn request(&self, request: untrusted::RequestResult) -> Result<(), ApiError> {
         let request = untrusted::send(&self.client, request);
         deadline(self.timeout, "publish an event", request).await
     }

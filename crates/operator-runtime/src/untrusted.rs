@@ -56,7 +56,7 @@ pub use response::RawList;
 pub(crate) use response::{RawEvent, RawWatch};
 
 /// What the methods of [`kube::core::Request`] return.
-pub type Prepared = Result<http::Request<Vec<u8>>, kube::core::request::Error>;
+pub type RequestResult = Result<http::Request<Vec<u8>>, kube::core::request::Error>;
 
 /// Gets an object by name. Returns `None` if it does not exist.
 pub async fn get<K: Untrusted>(api: &Api<K>, name: &str) -> kube::Result<Option<K>> {
@@ -114,7 +114,10 @@ pub fn from_json<K: Untrusted>(object: &serde_json::Value) -> serde_json::Result
 }
 
 /// Sends a request and parses the whole object in the response, except for `managedFields`.
-pub async fn request<T: DeserializeOwned>(client: &Client, request: Prepared) -> kube::Result<T> {
+pub async fn request<T: DeserializeOwned>(
+    client: &Client,
+    request: RequestResult,
+) -> kube::Result<T> {
     let request = request.map_err(kube::Error::BuildRequest)?;
     let body = client.request_text(request).await?;
     let object = fields::project(body.as_bytes(), Fields::All, None);
@@ -123,7 +126,7 @@ pub async fn request<T: DeserializeOwned>(client: &Client, request: Prepared) ->
 }
 
 /// Sends a write and ignores the object in the response.
-pub async fn send(client: &Client, request: Prepared) -> kube::Result<()> {
+pub async fn send(client: &Client, request: RequestResult) -> kube::Result<()> {
     let request = request.map_err(kube::Error::BuildRequest)?;
     client.request_text(request).await.map(drop)
 }

@@ -48,7 +48,7 @@ impl World<NodeOp> {
     }
 
     /// Waits until the message about the node contains this text, and returns its entry.
-    pub async fn message(&self, name: &str, node: &str, expected: &str) -> NodeStatus {
+    pub async fn wait_for_message(&self, name: &str, node: &str, expected: &str) -> NodeStatus {
         self.entry(name, node, &format!("message \"{expected}\""), |entry| {
             let message = entry.message.as_ref();
             message.is_some_and(|text| text.contains(expected))

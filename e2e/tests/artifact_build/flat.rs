@@ -50,7 +50,7 @@ grep 'Version: 2.0.0' /tmp/root/etc/build-info
 "#;
 
 pub(crate) async fn flat_manifests_are_built(cluster: &Cluster, fixture: &Fixture) {
-    supply(fixture).await;
+    create_referenced_objects(fixture).await;
     let mut builds = Vec::new();
     for text in MANIFESTS {
         // The only change: the checksum of such a large disk would take long.
@@ -77,7 +77,7 @@ pub(crate) async fn flat_manifests_are_built(cluster: &Cluster, fixture: &Fixtur
 }
 
 /// Creates the Secrets that the manifests reference but do not define.
-async fn supply(fixture: &Fixture) {
+async fn create_referenced_objects(fixture: &Fixture) {
     let config = json!({"cloud-config.yaml": "#cloud-config\nhostname: advanced\n"});
     fixture
         .secret("cloud-config-secret", "Opaque", config)

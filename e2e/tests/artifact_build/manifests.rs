@@ -99,7 +99,7 @@ pub(crate) async fn nested_manifests_are_built(
         };
         builds.push(build.boxed_local());
     }
-    supply(cluster, fixture).await;
+    create_referenced_objects(cluster, fixture).await;
     let count = builds.len();
     run_all(builds, count).await;
     fixture.read_volumes("read-files", SCRIPT).await;
@@ -109,7 +109,7 @@ pub(crate) async fn nested_manifests_are_built(
 }
 
 /// Creates the objects that the manifests reference but do not define. The builds wait for them.
-async fn supply(cluster: &Cluster, fixture: &Fixture) {
+async fn create_referenced_objects(cluster: &Cluster, fixture: &Fixture) {
     let config = json!({"cloud-config": "#cloud-config\nhostname: from-the-ui\n"});
     fixture
         .secret(&format!("{WEB_UI}-cloud-config"), "Opaque", config)

@@ -22,7 +22,7 @@ async fn build_reports_files_and_restarts_on_edit() {
         })
         .await;
     assert_eq!(status.steps.len(), 5, "{status:#?}");
-    world.event("my", "BuildStarted", "builds").await;
+    world.wait_for_event("my", "BuildStarted", "builds").await;
 
     let edit = json!({"grubConfig": "set timeout=5"});
     world.edit("my", edit).await.unwrap();
@@ -55,7 +55,7 @@ async fn build_reports_files_and_restarts_on_edit() {
     assert_eq!((&*file.file, &*file.kind), ("my.iso", "iso"));
     assert_eq!((file.bytes, &*file.sha256), (12, SHA256));
     world
-        .event("my", "BuildCompleted", "my.iso (12 bytes)")
+        .wait_for_event("my", "BuildCompleted", "my.iso (12 bytes)")
         .await;
 
     let path = cluster().await.directory().join("artifact-controller.log");
@@ -132,7 +132,7 @@ async fn rejected_or_deleted_pod_is_recreated() {
     let pod = report(&world, Some("prepare")).await.name_any();
     phase(&world, ArtifactPhase::Building).await;
     objects::delete(&world.api::<Pod>(), &pod).await;
-    world.event("my", "Interrupted", "restarts").await;
+    world.wait_for_event("my", "Interrupted", "restarts").await;
     let status = world
         .until("my", "the build restarts", |status| {
             status.interruptions == Some(1)

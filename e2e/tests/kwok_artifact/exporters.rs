@@ -21,7 +21,9 @@ async fn ready_awaits_exporters_and_kept_pvc_survives() {
     build(&world, spec).await;
     report(&world, None).await;
     phase(&world, ArtifactPhase::Ready).await;
-    world.event("my", "ExportCompleted", "Every exporter").await;
+    world
+        .wait_for_event("my", "ExportCompleted", "Every exporter")
+        .await;
     let job = world.api::<Job>().get("my-export-0").await.unwrap();
     assert_eq!(job.status.unwrap().succeeded, Some(3));
     // Its TTL has expired.

@@ -54,7 +54,7 @@ spec:
         .await;
     assert_eq!(status.phase, Some(UpgradePhase::Completed), "{status:?}");
     world
-        .event("op", "AfterLastNodeFailed", "job/op-after-")
+        .wait_for_event("op", "AfterLastNodeFailed", "job/op-after-")
         .await;
     let mut jobs = world.list::<Job>().await;
     assert_eq!(jobs.len(), 3, "one for each system, and one after both");

@@ -162,7 +162,7 @@ spec:
     assert!(status.node_statuses.is_empty(), "{status:?}");
     assert_eq!(world.created("jobs"), 1);
     let args = "2 nodes were not started, because Job op-before-";
-    world.event("op", "OperationFailed", args).await;
+    world.wait_for_event("op", "OperationFailed", args).await;
 
     apply_cron_job("works").await;
     let [again, _] = kairos(&world.cluster, world.name(), TIMEOUT, &["retry", "op"]).await;
@@ -185,7 +185,9 @@ async fn pod_security_rejection_is_reported_early() {
     assert!(message.ends_with(label), "{message}");
     assert!(status.node_statuses.is_empty() && status.start_time.is_none());
     assert_eq!(world.created("jobs"), 0);
-    world.event("op", "PodRejected", "PodSecurity").await;
+    world
+        .wait_for_event("op", "PodRejected", "PodSecurity")
+        .await;
     world.pod_security("privileged").await;
     assert_eq!(world.finished("op").await.phase, Some(Phase::Completed));
 }
@@ -226,7 +228,9 @@ async fn missing_image_ends_operation() {
     let nodes = world.nodes(3, &[]).await;
     let spec = "command: [run]\nimage: unpullable\nconcurrency: 1";
     world.node_op("op", spec).await;
-    let entry = world.message("op", &nodes[0], "ImagePullBackOff").await;
+    let entry = world
+        .wait_for_message("op", &nodes[0], "ImagePullBackOff")
+        .await;
     assert_eq!(entry.step, Some(NodeStep::Running));
     assert_eq!(entry.reason, Some(NodeReason::ImagePullFailed));
     let status = world.finished("op").await;
@@ -234,7 +238,9 @@ async fn missing_image_ends_operation() {
     assert!(pods.is_empty(), "no Pod may start any more");
     assert_eq!(status.phase, Some(Phase::Failed));
     assert_eq!(world.created("jobs"), 3);
-    world.event("op", "ImagePullFailed", "no such image").await;
+    world
+        .wait_for_event("op", "ImagePullFailed", "no such image")
+        .await;
 }
 
 #[tokio::test]

@@ -43,10 +43,12 @@ async fn disrupts_one_node_while_others_are_ready() {
 
     other.set_not_ready(&down).await;
     world.node_op("three", "command: [run]\ncordon: true").await;
-    let entry = world.message("three", &nodes[0], &down).await;
+    let entry = world.wait_for_message("three", &nodes[0], &down).await;
     assert_eq!(entry.reason, Some(NodeReason::ControlPlaneNotReady));
     assert!(!is_cordoned(&world.node(&nodes[0]).await));
-    world.event("three", "ControlPlaneNotReady", &down).await;
+    world
+        .wait_for_event("three", "ControlPlaneNotReady", &down)
+        .await;
     other.set_ready(&down).await;
     assert_eq!(world.finished("three").await.phase, Some(Phase::Completed));
     world.wait_until_clean("three", &nodes).await;

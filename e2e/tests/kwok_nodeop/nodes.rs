@@ -136,7 +136,7 @@ async fn longest_names_stay_distinct() {
     assert_eq!(status.node_statuses.len(), 2);
     assert_eq!(world.created("jobs"), 2);
     world.wait_until_clean(&op, &nodes).await;
-    world.event(&op, "Completed", "2").await;
+    world.wait_for_event(&op, "Completed", "2").await;
 }
 
 /// Both Pods have a PVC, and the second node admits only the volume without node affinity.
@@ -177,7 +177,7 @@ async fn pod_with_local_volume_is_not_evicted() {
     world.node_op("op", spec).await;
     world.step("op", node, NodeStep::Rebooting).await;
     let kept = format!("{}/local (it fits no other node)", world.name());
-    world.event("op", "PodsKept", &kept).await;
+    world.wait_for_event("op", "PodsKept", &kept).await;
     world.is_gone::<Pod>("shared").await;
     let pod = world.api::<Pod>().get("local").await.unwrap();
     assert!(pod.metadata.deletion_timestamp.is_none());
@@ -245,7 +245,7 @@ async fn drain_reports_and_awaits_blocking_pdb() {
             entry.step == Some(NodeStep::Draining) && message.contains(&expected)
         })
         .await;
-    world.event("op", "DrainBlocked", &expected).await;
+    world.wait_for_event("op", "DrainBlocked", &expected).await;
     let evicted = || {
         let evictions = world
             .requests()

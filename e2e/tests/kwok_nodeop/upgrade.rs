@@ -78,7 +78,9 @@ async fn foreign_node_op_fails_upgrade() {
         })
         .await;
     assert_eq!(condition(&status, "Failed").reason, "NodeOpNameTaken");
-    world.event("to-v2", "UpgradeFailed", "nodeop/to-v2").await;
+    world
+        .wait_for_event("to-v2", "UpgradeFailed", "nodeop/to-v2")
+        .await;
     let foreign = world.api::<NodeOp>().get("to-v2").await.unwrap();
     assert_eq!(foreign.spec.command, ["mine"]);
 }
@@ -164,7 +166,7 @@ async fn younger_overlapping_upgrade_waits() {
     create(&world, "a-first", "registry.example.com/kairos:v3").await;
     create(&world, "b-second", "registry.example.com/kairos:v2").await;
     world
-        .event("b-second", "OtherUpgrade", "nodeopupgrade/a-first")
+        .wait_for_event("b-second", "OtherUpgrade", "nodeopupgrade/a-first")
         .await;
     world.delete("a-first").await;
     let node_ops = world.api::<NodeOp>();

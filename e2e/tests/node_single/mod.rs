@@ -133,7 +133,9 @@ async fn single_node_is_upgraded_and_rebooted() {
 /// Checks that the node has rebooted this many times and is schedulable again, and that an Event on
 /// the NodeOp explains why it was not drained.
 async fn assert_is_back(world: &World<NodeOp>, nodes: &RealNodes, name: &str, reboots: usize) {
-    world.event(name, "PodsKept", "fits no other node").await;
+    world
+        .wait_for_event(name, "PodsKept", "fits no other node")
+        .await;
     assert_eq!(ends(nodes), vec![End::Reboot; reboots]);
     assert!(!is_cordoned(&world.node(NODE).await));
 }

@@ -42,7 +42,7 @@ pub(crate) async fn broken_deployment_is_rolled_back(fixture: &Fixture, name: &s
     // Flux and Argo CD read these two conditions.
     let health = ["Ready", "Stalled"].map(|name| &*condition(&status, name).status);
     assert_eq!(health, ["False", "True"]);
-    world.event(name, "NodeRolledBack", failed).await;
+    world.wait_for_event(name, "NodeRolledBack", failed).await;
     let row = world.kubectl(&["get", "nodeopupgrade", name]).await;
     println!("{row}");
     assert!(row.contains(failed) && row.contains("WorkloadsNotReady"));

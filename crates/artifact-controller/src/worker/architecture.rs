@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use clap::Args;
 
-use super::fs::{Layout, file};
+use super::fs::{Layout, with_path};
 use super::root::Root;
 use crate::plan::paths;
 
@@ -23,7 +23,7 @@ impl ExpectedArchitecture {
     /// release files are not consulted, because they may be wrong.
     pub(super) fn check(&self, layout: &Layout) -> Result<()> {
         let path = layout.path(paths::ROOT);
-        let root = file("open", &path, Root::open(&path))?;
+        let root = with_path("open", &path, Root::open(&path))?;
         let Some(actual) = BINARIES
             .iter()
             .filter_map(|binary| root.read(binary).ok()?)

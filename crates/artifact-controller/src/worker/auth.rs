@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use serde_json::{Map, Value, json};
 
-use super::fs::file;
+use super::fs::with_path;
 
 /// The only key under which AuroraBoot finds credentials for Docker Hub. buildah accepts it too.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
@@ -22,7 +22,7 @@ pub(super) fn merge(directory: &Path, secrets: &[String], target: &Path) -> Resu
             missing.push(name.clone());
             continue;
         }
-        let text = file("read", &path, std::fs::read(&path))?;
+        let text = with_path("read", &path, std::fs::read(&path))?;
         // The parser's error would show parts of the content.
         let mut content: Value = serde_json::from_slice(&text).unwrap_or_default();
         let Some(Value::Object(registries)) = content.get_mut("auths").map(Value::take) else {
@@ -36,7 +36,7 @@ pub(super) fn merge(directory: &Path, secrets: &[String], target: &Path) -> Resu
         }
     }
     let text = json!({ "auths": merged }).to_string();
-    file("write", target, std::fs::write(target, text))?;
+    with_path("write", target, std::fs::write(target, text))?;
     Ok(missing)
 }
 

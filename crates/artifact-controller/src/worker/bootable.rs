@@ -9,7 +9,7 @@
 use anyhow::Result;
 use kairos_host::release::{KAIROS_RELEASE, Release};
 
-use super::fs::{Layout, file};
+use super::fs::{Layout, with_path};
 use super::root::Root;
 use super::system::{Listing, System};
 use crate::plan::{Plan, paths};
@@ -23,11 +23,11 @@ pub(super) fn warning(layout: &Layout, plan: &Plan) -> Result<Option<String>> {
     if !plan.needs_root()
         && let Some(archive) = layout.built_archive()
     {
-        let listing = file("read", &archive, Listing::from_archive(&archive))?;
+        let listing = with_path("read", &archive, Listing::from_archive(&archive))?;
         return Ok(check(&listing, plan));
     }
     let path = layout.path(paths::ROOT);
-    Ok(check(&file("open", &path, Root::open(&path))?, plan))
+    Ok(check(&with_path("open", &path, Root::open(&path))?, plan))
 }
 
 fn check(system: &impl System, plan: &Plan) -> Option<String> {

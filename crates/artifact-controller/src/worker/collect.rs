@@ -10,7 +10,7 @@ use operator_runtime::names::short_hash;
 use sha2::{Digest as _, Sha256};
 
 use super::encode::copy_file;
-use super::fs::{Layout, clear_directory, create_directory, entries, file, remove, write};
+use super::fs::{Layout, clear_directory, create_directory, entries, remove, with_path, write};
 use super::report::{BuildReport, FileDigest, hex};
 use super::{disk, reuse};
 use crate::plan::formats::{Encoding, OutputFile};
@@ -59,7 +59,7 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
         if target.is_dir() {
             remove(&target)?;
         }
-        file(
+        with_path(
             "rename to",
             &target,
             std::fs::rename(staging.join(name), &target),
@@ -78,7 +78,7 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
     }
     remove(&staging)?;
     let synced = File::open(&volume).and_then(|directory| directory.sync_all());
-    file("sync", &volume, synced)?;
+    with_path("sync", &volume, synced)?;
     report.min_disk = sources
         .iter()
         .find_map(|source| disk::min_gibibytes(source));

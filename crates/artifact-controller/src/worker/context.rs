@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use sha2::{Digest as _, Sha256};
 
-use super::fs::{entries, file};
+use super::fs::{entries, with_path};
 use super::report::hex;
 use super::root::capabilities;
 
@@ -34,19 +34,19 @@ pub(super) fn hash(context: &Path) -> Result<String> {
         if !is_ignore_file && ignored.iter().any(|ignored| ignored == name) {
             continue;
         }
-        let metadata = file("read", &path, path.symlink_metadata())?;
+        let metadata = with_path("read", &path, path.symlink_metadata())?;
         let mut data = Sha256::new();
         if metadata.is_dir() {
             pending.extend(sorted_paths(&path)?);
         } else if metadata.is_symlink() {
             data.update(
-                file("read", &path, path.read_link())?
+                with_path("read", &path, path.read_link())?
                     .as_os_str()
                     .as_bytes(),
             );
         } else if metadata.is_file() {
             let copied = File::open(&path).and_then(|mut open| io::copy(&mut open, &mut data));
-            file("read", &path, copied)?;
+            with_path("read", &path, copied)?;
         }
         // Each part has a fixed length, so that two contexts cannot give the same bytes.
         hasher.update(Sha256::digest(name.as_os_str().as_bytes()));

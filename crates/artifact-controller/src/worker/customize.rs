@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use super::fs::{Layout, file, volume_content, write};
+use super::fs::{Layout, volume_content, with_path, write};
 use super::root::Root;
 use crate::plan::{Plan, paths};
 
@@ -15,7 +15,7 @@ use crate::plan::{Plan, paths};
 /// a layer.
 pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
     let path = layout.path(paths::ROOT);
-    let root = file("open", &path, Root::open(&path))?;
+    let root = with_path("open", &path, Root::open(&path))?;
     let mut written = Vec::new();
     if !plan.bundles().is_empty() {
         written.extend(copy_tree(
@@ -48,10 +48,10 @@ pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
                 .flat_map(|key| [key, "=\"", word.trim(), "\"\n"])
                 .collect(),
         };
-        let before = file("read", &path.join(name), root.read(name))?.unwrap_or_default();
+        let before = with_path("read", &path.join(name), root.read(name))?.unwrap_or_default();
         let text = with_keys(&String::from_utf8_lossy(&before), &changes);
-        file("write", &path.join(name), root.write(name, &text))?;
-        written.push(file(
+        with_path("write", &path.join(name), root.write(name, &text))?;
+        written.push(with_path(
             "find",
             &path.join(name),
             root.resolve(Path::new(name)),
@@ -71,18 +71,18 @@ pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
 /// Copies everything in `source` to `target`, a directory of `root`. Returns where the copies are
 /// after symlinks to directories, such as `lib -> usr/lib`, were followed.
 pub(super) fn copy_tree(source: &Path, root: &Root, target: &Path) -> Result<Vec<PathBuf>> {
-    let resolved = file("find", target, root.resolve(target))?;
+    let resolved = with_path("find", target, root.resolve(target))?;
     let mut copies = Vec::new();
-    for entry in file("read", source, std::fs::read_dir(source))? {
-        let entry = file("read", source, entry)?;
+    for entry in with_path("read", source, std::fs::read_dir(source))? {
+        let entry = with_path("read", source, entry)?;
         let from = entry.path();
         let to = resolved.join(entry.file_name());
         // Every ext4 volume has this directory.
         if to == Path::new("lost+found") {
             continue;
         }
-        let metadata = file("read", &from, from.symlink_metadata())?;
-        file("copy", &from, root.copy(&from, &metadata, &to))?;
+        let metadata = with_path("read", &from, from.symlink_metadata())?;
+        with_path("copy", &from, root.copy(&from, &metadata, &to))?;
         if metadata.is_dir() {
             copies.extend(copy_tree(&from, root, &to)?);
         }

@@ -9,7 +9,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use sha2::{Digest as _, Sha256};
 
-use super::fs::file;
+use super::fs::with_path;
 use crate::plan::formats::Encoding;
 
 mod qcow2;
@@ -28,10 +28,10 @@ pub(super) fn copy_file(
     target: &Path,
     encoding: Encoding,
 ) -> Result<(u64, [u8; 32])> {
-    let from = file("open", source, File::open(source))?;
-    let mut to = Target::new(file("create", target, File::create(target))?);
-    file("write", target, encode(encoding, from, &mut to))?;
-    file("sync", target, to.finish())
+    let from = with_path("open", source, File::open(source))?;
+    let mut to = Target::new(with_path("create", target, File::create(target))?);
+    with_path("write", target, encode(encoding, from, &mut to))?;
+    with_path("sync", target, to.finish())
 }
 
 /// A file whose size and checksum are computed while it is written. Zeros become holes in the file:

@@ -45,9 +45,9 @@ impl Layout {
 
     pub(super) fn read_json<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         let path = self.path(path);
-        let text = file("read", &path, std::fs::read(&path))?;
+        let text = with_path("read", &path, std::fs::read(&path))?;
         let parsed = serde_json::from_slice(&text).map_err(io::Error::from);
-        file("read", &path, parsed)
+        with_path("read", &path, parsed)
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) fn clear_directory(directory: &Path) -> Result<()> {
 }
 
 /// Adds the attempted action and the path to an I/O error.
-pub(super) fn file<T>(action: &str, path: &Path, result: io::Result<T>) -> Result<T> {
+pub(super) fn with_path<T>(action: &str, path: &Path, result: io::Result<T>) -> Result<T> {
     result.map_err(|error| anyhow!("failed to {action} {}: {error}", path.display()))
 }
 
@@ -84,7 +84,7 @@ pub(super) fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>> {
     };
     let entries = std::fs::read_dir(directory)
         .and_then(|entries| entries.map(|entry| entry.map(named)).collect());
-    file("read", directory, entries)
+    with_path("read", directory, entries)
 }
 
 /// Returns the content of each file of a mounted Secret by its key, without the symlinks that the
@@ -93,7 +93,7 @@ pub(super) fn secret_files(directory: &Path) -> Result<BTreeMap<String, String>>
     let mut values = BTreeMap::new();
     for (key, path) in entries(directory)? {
         if !key.starts_with("..") {
-            let content = file("read", &path, std::fs::read(&path))?;
+            let content = with_path("read", &path, std::fs::read(&path))?;
             values.insert(key, String::from_utf8_lossy(&content).into_owned());
         }
     }
@@ -101,13 +101,13 @@ pub(super) fn secret_files(directory: &Path) -> Result<BTreeMap<String, String>>
 }
 
 pub(super) fn create_directory(directory: &Path) -> Result<()> {
-    file("create", directory, std::fs::create_dir_all(directory))
+    with_path("create", directory, std::fs::create_dir_all(directory))
 }
 
 /// Writes a file, and creates its directory.
 pub(super) fn write(path: &Path, text: impl AsRef<[u8]>) -> Result<()> {
     create_directory(path.parent().unwrap_or(path))?;
-    file("write", path, std::fs::write(path, text))
+    with_path("write", path, std::fs::write(path, text))
 }
 
 /// Removes a file, or a directory with everything in it, if it exists.
@@ -118,10 +118,10 @@ pub(super) fn remove(path: &Path) -> Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error),
     };
-    file("remove", path, removed)
+    with_path("remove", path, removed)
 }
 
 pub(super) fn set_mode(path: &Path, mode: u32) -> Result<()> {
     let result = std::fs::set_permissions(path, Permissions::from_mode(mode));
-    file("change the mode of", path, result)
+    with_path("change the mode of", path, result)
 }

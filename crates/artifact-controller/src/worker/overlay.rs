@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::fs::{Layout, create_directory, file, remove, write};
+use super::fs::{Layout, create_directory, remove, with_path, write};
 use super::report::suspicious;
 use super::root::Root;
 use crate::plan::{Plan, paths};
@@ -92,14 +92,14 @@ fn copy_volume(layout: &Layout, plan: &Plan, directory: &Path) -> Result<()> {
     create_directory(directory)?;
     if plan.files.overlay_iso_volume.is_some() {
         let path = layout.path(paths::ISO_OVERLAY_VOLUME);
-        let volume = file("open", &path, Root::open(&path))?;
+        let volume = with_path("open", &path, Root::open(&path))?;
         copy_files(&volume, Path::new("."), directory)?;
     }
     Ok(())
 }
 
 fn copy_files(volume: &Root, source: &Path, target: &Path) -> Result<()> {
-    for name in file("read the ISO overlay's", source, volume.names(source))? {
+    for name in with_path("read the ISO overlay's", source, volume.names(source))? {
         // Skip the kubelet's own directories, and the directory that every ext4 volume has.
         if name.as_encoded_bytes().starts_with(b"..") || name == "lost+found" {
             continue;
@@ -110,7 +110,7 @@ fn copy_files(volume: &Root, source: &Path, target: &Path) -> Result<()> {
             create_directory(&to)?;
             copy_files(volume, &from, &to)?;
         } else {
-            file("copy the ISO overlay's", &from, volume.extract(&from, &to))?;
+            with_path("copy the ISO overlay's", &from, volume.extract(&from, &to))?;
         }
     }
     Ok(())

@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::architecture;
 use super::archive::Writer;
-use super::fs::{Layout, file};
+use super::fs::{Layout, with_path};
 use super::process::{command, not_started};
 use super::report::hex;
 use super::reuse::layer_mtime;
@@ -55,13 +55,13 @@ impl Pack {
         if plan.pushes_signed_files() {
             layers.push((tar::pack(&path(paths::SIGNED)), "OSArtifact: signed files"));
         }
-        let mut image = file("write", &target, image)?;
+        let mut image = with_path("write", &target, image)?;
         for (argv, description) in layers {
             read_tar(&argv, |layer| {
-                file("write", &target, image.add_layer(layer, description))
+                with_path("write", &target, image.add_layer(layer, description))
             })?;
         }
-        file("write", &target, image.finish(&self.name))
+        with_path("write", &target, image.finish(&self.name))
     }
 }
 

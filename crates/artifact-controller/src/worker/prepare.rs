@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Result, anyhow, bail, ensure};
 use operator_runtime::names::short_hash;
 
-use super::fs::{Layout, create_directory, file, secret_files, set_mode, write};
+use super::fs::{Layout, create_directory, secret_files, set_mode, with_path, write};
 use super::redact::Redactor;
 use super::report::suspicious;
 use super::{architecture, auth, build_args, cloud_config, template};
@@ -41,7 +41,7 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
     }
     // The tools' images do not contain the worker.
     let worker = layout.path(paths::WORKER);
-    file(
+    with_path(
         "copy the worker to",
         &worker,
         std::fs::copy("/proc/self/exe", &worker),
@@ -152,7 +152,7 @@ fn render(layout: &Layout, plan: &Plan) -> Result<(Rendered, BTreeMap<String, St
     let values = dockerfile.template_values.unwrap_or_default();
     let (source, place) = if let Some(secret) = dockerfile.reference {
         let path = layout.path(paths::DOCKERFILE_SECRET).join("Dockerfile");
-        let source = file("read", &path, std::fs::read_to_string(&path))?;
+        let source = with_path("read", &path, std::fs::read_to_string(&path))?;
         (source, format!("of the Secret {:?}", secret.name))
     } else {
         let source = dockerfile.inline.unwrap_or_default();
@@ -242,7 +242,7 @@ fn has_empty_from(dockerfile: &str) -> bool {
 fn copy_cloud_config(layout: &Layout, plan: &Plan) -> Result<Vec<&'static str>> {
     let directory = layout.path(paths::CLOUD_CONFIG_SECRET);
     let path = directory.join("cloud-config.yaml");
-    let text = file("read", &path, std::fs::read_to_string(&path))?;
+    let text = with_path("read", &path, std::fs::read_to_string(&path))?;
     let target = layout.path(paths::CLOUD_CONFIG);
     write(&target, &text)?;
     set_mode(&target, 0o644)?;

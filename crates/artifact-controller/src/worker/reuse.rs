@@ -39,7 +39,7 @@ use serde::{Deserialize, Serialize};
 
 use super::archive::Writer;
 use super::context;
-use super::fs::{Layout, file, remove, volume_content, write};
+use super::fs::{Layout, remove, volume_content, with_path, write};
 use super::process::capture_stdout;
 use super::redact::Redactor;
 use super::storage::with_usable_driver;
@@ -211,7 +211,7 @@ pub(super) fn restore(
         // Remove the partial archive, because buildah would not overwrite it.
         remove(target)?;
     }
-    file("copy", &archive, restored)?;
+    with_path("copy", &archive, restored)?;
     write(&layout.path(paths::IMAGE_ORIGIN), text)?;
     Ok(origin.warnings)
 }
@@ -225,5 +225,5 @@ fn add_context_to_sources(layout: &Layout) -> Result<()> {
 
 fn sources(layout: &Layout) -> Result<String> {
     let path = layout.path(paths::IMAGE_SOURCES);
-    file("read", &path, std::fs::read_to_string(&path))
+    with_path("read", &path, std::fs::read_to_string(&path))
 }

@@ -13,7 +13,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::customize::copy_tree;
 use super::fs::{
-    Layout, clear_directory, create_directory, file, remove, secret_files, volume_content,
+    Layout, clear_directory, create_directory, remove, secret_files, volume_content, with_path,
 };
 use super::last_error::Instruction;
 use super::process::{ToolError, run_filtered};
@@ -126,7 +126,7 @@ impl Run {
             }
         }
         if let Some(path) = &self.finish_with {
-            message += &file("read", path, std::fs::read_to_string(path))?;
+            message += &with_path("read", path, std::fs::read_to_string(path))?;
         }
         Ok(message)
     }
@@ -207,7 +207,7 @@ impl Run {
 
     fn reason_to_skip(&self, layout: &Layout) -> Result<Option<String>> {
         let root = layout.path(paths::ROOT);
-        if self.unless_kairos && file("read the release files of", &root, is_kairos(&root))? {
+        if self.unless_kairos && with_path("read the release files of", &root, is_kairos(&root))? {
             return Ok(Some("the image is already a Kairos image".to_owned()));
         }
         let missing = self.if_exists.as_ref().filter(|path| !path.exists());
@@ -241,7 +241,7 @@ impl Run {
             }
         }
         if let Some(path) = &self.hide {
-            let content = file("read", path, std::fs::read(path))?;
+            let content = with_path("read", path, std::fs::read(path))?;
             redactor.add_file(&String::from_utf8_lossy(&content));
         }
         Ok(redactor)
@@ -269,12 +269,12 @@ fn resolve(layout: &Layout, arg: &OsString) -> Result<OsString> {
 fn build_context(layout: &Layout) -> Result<PathBuf> {
     let content = volume_content(&layout.path(paths::CONTEXT_VOLUME));
     let dockerfile = layout.path(paths::DOCKERFILE);
-    if !file("read", &dockerfile, std::fs::read_to_string(&dockerfile))?.contains("--mount") {
+    if !with_path("read", &dockerfile, std::fs::read_to_string(&dockerfile))?.contains("--mount") {
         return Ok(content);
     }
     let copy = layout.path(paths::CONTEXT_COPY);
     clear_directory(&copy)?;
-    let root = file("open", &copy, Root::open(&copy))?;
+    let root = with_path("open", &copy, Root::open(&copy))?;
     copy_tree(&content, &root, Path::new(""))?;
     Ok(copy)
 }

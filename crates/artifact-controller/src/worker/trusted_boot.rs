@@ -4,7 +4,7 @@
 use anyhow::{Result, bail};
 use kairos_host::release::{KAIROS_RELEASE, Release};
 
-use super::fs::{Layout, file};
+use super::fs::{Layout, with_path};
 use super::root::Root;
 use crate::plan::paths;
 
@@ -13,7 +13,7 @@ use crate::plan::paths;
 pub(super) fn check(layout: &Layout) -> Result<Option<&'static str>> {
     let path = layout.path(paths::ROOT);
     let text = Root::open(&path).and_then(|root| root.read(KAIROS_RELEASE));
-    let text = file("read the release file of", &path, text)?.unwrap_or_default();
+    let text = with_path("read the release file of", &path, text)?.unwrap_or_default();
     match Release::parse(&String::from_utf8_lossy(&text)).assigned("TRUSTED_BOOT") {
         Some("true") => Ok(None),
         Some(_) => bail!(

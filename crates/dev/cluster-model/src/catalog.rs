@@ -213,7 +213,7 @@ impl Entry {
                 ..app(pods, "connect", POD_SET)
             }],
             Self::VirtualMachines(pods) => {
-                let owner = Owner::Machine(("kubevirt.io/v1", "VirtualMachineInstance"));
+                let owner = Owner::VirtualMachine(("kubevirt.io/v1", "VirtualMachineInstance"));
                 one_app_per_pod(&app(pods, "vm", owner))
             }
             Self::LargeImages(pods) => one_app_per_pod(&App {

@@ -65,7 +65,10 @@ impl World {
                 self.publish_controller(app, Kind::DaemonSet, 0, replicas);
                 self.replace_ordinals(app, &members);
             }
-            Owner::Custom(_) | Owner::Ephemeral(_) | Owner::NodeProcess(_) | Owner::Machine(_) => {
+            Owner::Custom(_)
+            | Owner::Ephemeral(_)
+            | Owner::NodeProcess(_)
+            | Owner::VirtualMachine(_) => {
                 self.replace_ordinals(app, &members);
             }
         }

@@ -14,7 +14,9 @@ impl App {
             Owner::NodeProcess((version, kind)) => {
                 (version, kind, "object.status.currentState == 'running'")
             }
-            Owner::Machine((version, _)) => (version, "VirtualMachine", "object.status.ready"),
+            Owner::VirtualMachine((version, _)) => {
+                (version, "VirtualMachine", "object.status.ready")
+            }
             _ => (
                 "apps/v1",
                 "Deployment",
@@ -50,7 +52,7 @@ impl World {
                 let status = json!({"currentState": if ready > 0 { "running" } else { "error" }});
                 self.publish_status(Kind::InstanceManager, version, namespace, &name, &status);
             }
-            Owner::Machine((version, _)) => {
+            Owner::VirtualMachine((version, _)) => {
                 let status = json!({"ready": ready > 0});
                 self.publish_status(Kind::VirtualMachine, version, namespace, &name, &status);
             }

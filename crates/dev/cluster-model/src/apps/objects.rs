@@ -70,7 +70,7 @@ pub(super) fn pod(app: &App, replica: Replica, serial: usize) -> Value {
         Owner::DaemonSet => (&unique, ("apps/v1", "DaemonSet"), &app.name),
         Owner::Job => (&unique, ("batch/v1", "Job"), &app.name),
         Owner::Custom(kind) | Owner::NodeProcess(kind) => (&stable, kind, &app.name),
-        Owner::Machine(kind) => (&unique, kind, &app.name),
+        Owner::VirtualMachine(kind) => (&unique, kind, &app.name),
         Owner::Ephemeral(kind) => (&unique, kind, &unique),
     };
     let mut pod = template(app, replica.ordinal, replica.revision);

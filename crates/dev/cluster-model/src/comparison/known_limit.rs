@@ -55,7 +55,7 @@ impl KnownLimitation {
             }
             Self::FailedPods => {
                 app.has_health_check |=
-                    matches!(app.owner, Owner::NodeProcess(_) | Owner::Machine(_));
+                    matches!(app.owner, Owner::NodeProcess(_) | Owner::VirtualMachine(_));
             }
             Self::CrowdedClients if app.function == Function::Client => spread(app, hosts),
             Self::CrowdedPostgres if app.function == Function::Postgres => spread(app, hosts),

@@ -26,9 +26,8 @@ pub(crate) enum Owner {
     Ephemeral(CustomKind),
     /// Binds a Pod that never restarts to its node, and replaces it unless the node is cordoned.
     NodeProcess(CustomKind),
-    /// A virtual machine. Its controller runs one Pod that never restarts, and replaces that Pod
-    /// when it exits.
-    Machine(CustomKind),
+    /// Runs one Pod that never restarts, and replaces that Pod when it exits.
+    VirtualMachine(CustomKind),
 }
 
 impl Owner {
@@ -37,7 +36,8 @@ impl Owner {
     }
 
     pub(crate) fn restarts_containers(self) -> bool {
-        !self.runs_to_completion() && !matches!(self, Self::NodeProcess(_) | Self::Machine(_))
+        !self.runs_to_completion()
+            && !matches!(self, Self::NodeProcess(_) | Self::VirtualMachine(_))
     }
 }
 
