@@ -51,7 +51,8 @@ impl Artifact {
             .iter()
             .any(|condition| condition.reason.parse() == Ok(BuildReason::InvalidSpec));
         let observed = status.observed_generation;
-        observed.is_some() && (observed < self.metadata.generation || is_requested && !is_invalid)
+        let is_edited = observed < self.metadata.generation;
+        observed.is_some() && (is_edited || (is_requested && !is_invalid))
     }
 
     /// Returns the status message, or an empty string if it is outdated or only repeats the step.

@@ -7,25 +7,34 @@ use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus};
 use api_types::rollout::{PostRolloutJobState, RolloutStatus};
 use operator_runtime::owners::is_controlled_by;
 
-/// Sets the state of the post-rollout Job in `after`, the upgrade's next status. The state that the
-/// NodeOp reports takes precedence. If it reports none, the Job is Pending if an earlier NodeOp or
-/// the recovery NodeOp has started a node.
+/// Returns `next`, the upgrade's next status, with the state of the post-rollout Job.
+///
+/// The NodeOp's own report takes precedence. But a NodeOp knows only about the nodes that it has
+/// started itself. If an edit has replaced it, or only the recovery NodeOp had work to do, the
+/// upgrade has to remember that the Job is still due.
 pub(crate) fn with_after_last_node(
     upgrade: &NodeOpUpgrade,
     node_op: Option<&NodeOp>,
-    mut after: NodeOpUpgradeStatus,
+    mut next: NodeOpUpgradeStatus,
 ) -> NodeOpUpgradeStatus {
     let reported = node_op
         .filter(|node_op| is_controlled_by(*node_op, upgrade))
         .and_then(|node_op| node_op.status.as_ref()?.rollout.as_ref()?.after_last_node);
-    let is_due = upgrade.status.as_ref().is_some_and(|before| {
-        let state = RolloutStatus::after_last_node_of(before.rollout.as_ref());
-        state == Some(PostRolloutJobState::Pending) || has_started_recovery(before, &after)
-    });
-    let is_due = is_due && upgrade.spec.rollout.after_last_node.is_some();
-    let state = reported.or(is_due.then_some(PostRolloutJobState::Pending));
-    RolloutStatus::set_after_last_node(&mut after.rollout, state);
-    after
+    let state = match reported {
+        None if is_due(upgrade, &next) => Some(PostRolloutJobState::Pending),
+        reported => reported,
+    };
+    RolloutStatus::set_after_last_node(&mut next.rollout, state);
+    next
+}
+
+/// Returns `true` if the upgrade has a post-rollout Job, and a node has started since it last ran.
+fn is_due(upgrade: &NodeOpUpgrade, next: &NodeOpUpgradeStatus) -> bool {
+    let (Some(_), Some(current)) = (&upgrade.spec.rollout.after_last_node, &upgrade.status) else {
+        return false;
+    };
+    let state = RolloutStatus::after_last_node_of(current.rollout.as_ref());
+    state == Some(PostRolloutJobState::Pending) || has_started_recovery(current, next)
 }
 
 /// Returns `true` if a node has started its recovery stage between the two statuses. This includes
@@ -37,7 +46,7 @@ fn has_started_recovery(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatu
         .iter()
         .flat_map(|recovery| &recovery.nodes)
         .any(|(name, node)| {
-            let then = before
+            let earlier = before
                 .recovery
                 .as_ref()
                 .and_then(|recovery| recovery.nodes.get(name));
@@ -47,7 +56,7 @@ fn has_started_recovery(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatu
                 NodePhase::Completed => node.reason.is_none(),
                 NodePhase::Running | NodePhase::Failed => true,
             };
-            has_started && then.is_none_or(|then| then.phase != node.phase)
+            has_started && earlier.is_none_or(|earlier| earlier.phase != node.phase)
         })
 }
 

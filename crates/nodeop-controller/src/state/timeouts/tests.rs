@@ -1,9 +1,8 @@
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::state::entry::new_entry;
-use crate::testing::{at, node_op, parse};
+use crate::testing::{at, node_op};
 
 /// An operation's spec, and the time during which its controller was the leader and could reach the
 /// API server.
@@ -76,15 +75,6 @@ fn message_says_what_node_agent_does() {
     }
 }
 
-/// Parses a cell of one of the tables below.
-fn cell<T: DeserializeOwned>(text: &str) -> Option<T> {
-    (text != "-").then(|| parse(&json!(text)))
-}
-
-fn wait_cell(text: &str) -> Option<WaitReason> {
-    cell(text).map(|reason| WaitReason::from_node_reason(reason).unwrap())
-}
-
 fn wait(reason: WaitReason) -> StepOutcome {
     StepOutcome::Wait(reason, "the cause".to_owned())
 }
@@ -102,41 +92,42 @@ fn all_timeouts() -> Value {
 
 #[test]
 fn bounded_waits_expire_at_their_timeout() {
+    use {NodeReason as Reason, NodeStep as Step, WaitReason as Wait};
     let case = Case::new(&all_timeouts());
-    let timeouts = "
-        Preflight      -                    7200 ImagePullFailed
-        Preflight      Checking             20   PreflightFailed
-        Preflight      NodeNotReady         50   NodeNotReady
-        Preflight      ImagePullFailed      600  ImagePullFailed
-        Preflight      PodRejected           600  PodRejected
-        Draining       Draining             70   DrainTimedOut
-        Draining       DrainBlocked         70   DrainTimedOut
-        Draining       ControlPlaneNotReady 50   ControlPlaneNotReady
-        Draining       NodeNotReady         50   NodeNotReady
-        Draining       PodRejected           600  PodRejected
-        Starting       PodRejected           600  PodRejected
-        AwaitingReboot ControlPlaneNotReady 50   ControlPlaneNotReady
-        AwaitingReboot NodeNotReady         50   NodeNotReady
-        AwaitingReboot DrainBlocked         70   DrainTimedOut
-        Rebooting      -                    40   RebootTimedOut
-        Rebooting      RebootRequestFailed  40   RebootTimedOut
-        Rebooting      ControlPlaneNodeLost 40   ControlPlaneNodeLost
-        Verifying      -                    30   VerifyFailed
-        Verifying      NodeNotReady         30   VerifyFailed
-        Verifying      PodNotStarting       30   VerifyFailed
-        Verifying      PodRejected           600  PodRejected
-        Soaking        NodeNotReady         50   NodeNotReady";
-    for line in timeouts.lines().skip(1) {
-        let cells: Vec<&str> = line.split_whitespace().collect();
-        let reason = wait_cell(cells[1]);
+    #[rustfmt::skip]
+    let timeouts = [
+        (Step::Preflight, None, 7200, Reason::ImagePullFailed),
+        (Step::Preflight, Some(Wait::Checking), 20, Reason::PreflightFailed),
+        (Step::Preflight, Some(Wait::NodeNotReady), 50, Reason::NodeNotReady),
+        (Step::Preflight, Some(Wait::ImagePullFailed), 600, Reason::ImagePullFailed),
+        (Step::Preflight, Some(Wait::PodRejected), 600, Reason::PodRejected),
+        (Step::Draining, Some(Wait::Draining), 70, Reason::DrainTimedOut),
+        (Step::Draining, Some(Wait::DrainBlocked), 70, Reason::DrainTimedOut),
+        (Step::Draining, Some(Wait::ControlPlaneNotReady), 50, Reason::ControlPlaneNotReady),
+        (Step::Draining, Some(Wait::NodeNotReady), 50, Reason::NodeNotReady),
+        (Step::Draining, Some(Wait::PodRejected), 600, Reason::PodRejected),
+        (Step::Starting, Some(Wait::PodRejected), 600, Reason::PodRejected),
+        (Step::AwaitingReboot, Some(Wait::ControlPlaneNotReady), 50, Reason::ControlPlaneNotReady),
+        (Step::AwaitingReboot, Some(Wait::NodeNotReady), 50, Reason::NodeNotReady),
+        (Step::AwaitingReboot, Some(Wait::DrainBlocked), 70, Reason::DrainTimedOut),
+        (Step::Rebooting, None, 40, Reason::RebootTimedOut),
+        (Step::Rebooting, Some(Wait::RebootRequestFailed), 40, Reason::RebootTimedOut),
+        (Step::Rebooting, Some(Wait::ControlPlaneNodeLost), 40, Reason::ControlPlaneNodeLost),
+        (Step::Verifying, None, 30, Reason::VerifyFailed),
+        (Step::Verifying, Some(Wait::NodeNotReady), 30, Reason::VerifyFailed),
+        (Step::Verifying, Some(Wait::PodNotStarting), 30, Reason::VerifyFailed),
+        (Step::Verifying, Some(Wait::PodRejected), 600, Reason::PodRejected),
+        (Step::Soaking, Some(Wait::NodeNotReady), 50, Reason::NodeNotReady),
+    ];
+    for (step, reason, timeout, failure) in timeouts {
+        let row = format!("{step:?}, {reason:?}");
         let outcome = reason.map_or(StepOutcome::InProgress, wait);
-        let step = cell(cells[0]).unwrap();
         let (seconds, end) = case.end(step, &outcome).unwrap();
         let StepOutcome::Failed(result, message) = end else {
-            panic!("{line} ends with {end:?}");
+            panic!("{row} ends with {end:?}");
         };
-        assert_eq!(seconds.to_string(), cells[2], "{line}");
-        assert_eq!(Some(NodeReason::from(result)), cell(cells[3]), "{line}");
+        assert_eq!(seconds, timeout, "{row}");
+        assert_eq!(NodeReason::from(result), failure, "{row}");
         assert!(message.contains(&format!(" {seconds} s")), "{message}");
         let has_cause = message.replace("\nnext step:", "").ends_with(". the cause");
         assert_eq!(has_cause, reason.is_some(), "{message}");
@@ -176,27 +167,28 @@ fn job_deadlines_are_left_to_step() {
 
 #[test]
 fn requested_and_queued_waits_never_expire() {
+    use {NodeStep as Step, WaitReason as Wait};
     let mut case = Case::new(&json!({"command": ["true"], "nodeReadyTimeoutSeconds": 0,
         "drainOptions": {"enabled": true, "timeoutSeconds": 0}}));
     case.position = Position::Ahead;
-    let unlimited = "
-        Preflight      ImagePullFailed
-        Preflight      NodeClaimed
-        Waiting        -
-        Running        -
-        Running        Retrying
-        AwaitingReboot Paused
-        AwaitingReboot Protected
-        Soaking        -
-        Draining       DrainBlocked
-        Draining       ControlPlaneBusy
-        Soaking        NodeNotReady";
-    for line in unlimited.lines().skip(1) {
-        let cells: Vec<&str> = line.split_whitespace().collect();
-        let outcome = wait_cell(cells[1]).map_or(StepOutcome::InProgress, wait);
-        let step = cell(cells[0]).unwrap();
-        assert_eq!(case.end(step, &outcome), None, "{line}");
-        assert_eq!(case.entry(step, &outcome).deadline, None, "{line}");
+    let unlimited = [
+        (Step::Preflight, Some(Wait::ImagePullFailed)),
+        (Step::Preflight, Some(Wait::NodeClaimed)),
+        (Step::Waiting, None),
+        (Step::Running, None),
+        (Step::Running, Some(Wait::Retrying)),
+        (Step::AwaitingReboot, Some(Wait::Paused)),
+        (Step::AwaitingReboot, Some(Wait::Protected)),
+        (Step::Soaking, None),
+        (Step::Draining, Some(Wait::DrainBlocked)),
+        (Step::Draining, Some(Wait::ControlPlaneBusy)),
+        (Step::Soaking, Some(Wait::NodeNotReady)),
+    ];
+    for (step, reason) in unlimited {
+        let row = format!("{step:?}, {reason:?}");
+        let outcome = reason.map_or(StepOutcome::InProgress, wait);
+        assert_eq!(case.end(step, &outcome), None, "{row}");
+        assert_eq!(case.entry(step, &outcome).deadline, None, "{row}");
     }
 }
 

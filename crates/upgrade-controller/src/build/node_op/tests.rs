@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use api_types::agent::OverridableCheck;
-use serde_json::Value;
+use serde_json::{Value, json};
 use strum::IntoEnumIterator as _;
 
 use super::*;
@@ -83,38 +83,42 @@ fn stage_determines_commands_and_disruption() {
     }
 }
 
-/// Each row contains a field of the upgrade, a non-default value, and the corresponding field and
-/// value in the NodeOp.
-const FIELDS: &str = "
-- [/image, 'quay.example/kairos:v9', /image, 'quay.example/kairos:v9']
-- [/image, 'i@sha256:a', /options/unknownDigest, Upgrade]
-- [/imagePullSecrets, [{name: key}], /imagePullSecrets, [{name: key}]]
-- [/nodeSelector, {matchLabels: {a: b}}, /nodeSelector, {matchLabels: {a: b}}]
-- [/concurrency, 3, /concurrency, 3]
-- [/concurrency, 25%, /concurrency, 25%]
-- [/stopOnFailure, false, /stopOnFailure, false]
-- [/upgradeActive, false, /options/stage, Recovery]
-- [/upgradeRecovery, false, /options/stage, Active]
-- [/includeNewNodes, false, /includeNewNodes, null]
-- [/force, true, /options/skip, Never]
-- [/allow, [OtherDistribution], /options/allow, [OtherDistribution]]
-- [/debug, true, /options/debug, true]
-- [/resources, {limits: {cpu: 1m}}, /resources/limits/cpu, 1m]
-- [/excludePaths, [/a b, /c], /command/4, --exclude-path=/a b]
-- [/excludePaths, ['/a,b'], /preflight/command/4, '--exclude-path=/a?b']
-- [/uncordonOnFailure, true, /uncordonOnFailure, true]
-- [/drainOptions/enabled, false, /drainOptions/enabled, false]
-- [/drainOptions/force, true, /drainOptions/force, true]
-- [/drainOptions/gracePeriodSeconds, 7, /drainOptions/gracePeriodSeconds, 7]
-- [/drainOptions/ignoreDaemonSets, false, /drainOptions/ignoreDaemonSets, false]
-- [/drainOptions/deleteEmptyDirData, false, /drainOptions/deleteEmptyDirData, false]
-- [/drainOptions/timeoutSeconds, 11, /drainOptions/timeoutSeconds, 11]
-- [/paused, true, /paused, true]
-- [/fallbackAfterSeconds, 0, /options/fallbackAfterSeconds, null]
-- [/rebootTimeoutSeconds, 4000, /rebootTimeoutSeconds, 4000]
-- [/verifyTimeoutSeconds, 2000, /verify/activeDeadlineSeconds, 2000]
-- [/activeDeadlineSeconds, 90, /activeDeadlineSeconds, 90]
-";
+/// Returns a row for each field of the upgrade: its path, a value other than the default, and the
+/// corresponding path and value in the NodeOp.
+fn fields() -> Vec<(String, Value, String, Value)> {
+    let rows = json!([
+        ["/image", "quay.example/kairos:v9", "/image", "quay.example/kairos:v9"],
+        ["/image", "i@sha256:a", "/options/unknownDigest", "Upgrade"],
+        ["/imagePullSecrets", [{"name": "key"}], "/imagePullSecrets", [{"name": "key"}]],
+        ["/nodeSelector", {"matchLabels": {"a": "b"}},
+            "/nodeSelector", {"matchLabels": {"a": "b"}}],
+        ["/concurrency", 3, "/concurrency", 3],
+        ["/concurrency", "25%", "/concurrency", "25%"],
+        ["/stopOnFailure", false, "/stopOnFailure", false],
+        ["/upgradeActive", false, "/options/stage", "Recovery"],
+        ["/upgradeRecovery", false, "/options/stage", "Active"],
+        ["/includeNewNodes", false, "/includeNewNodes", null],
+        ["/force", true, "/options/skip", "Never"],
+        ["/allow", ["OtherDistribution"], "/options/allow", ["OtherDistribution"]],
+        ["/debug", true, "/options/debug", true],
+        ["/resources", {"limits": {"cpu": "1m"}}, "/resources/limits/cpu", "1m"],
+        ["/excludePaths", ["/a b", "/c"], "/command/4", "--exclude-path=/a b"],
+        ["/excludePaths", ["/a,b"], "/preflight/command/4", "--exclude-path=/a?b"],
+        ["/uncordonOnFailure", true, "/uncordonOnFailure", true],
+        ["/drainOptions/enabled", false, "/drainOptions/enabled", false],
+        ["/drainOptions/force", true, "/drainOptions/force", true],
+        ["/drainOptions/gracePeriodSeconds", 7, "/drainOptions/gracePeriodSeconds", 7],
+        ["/drainOptions/ignoreDaemonSets", false, "/drainOptions/ignoreDaemonSets", false],
+        ["/drainOptions/deleteEmptyDirData", false, "/drainOptions/deleteEmptyDirData", false],
+        ["/drainOptions/timeoutSeconds", 11, "/drainOptions/timeoutSeconds", 11],
+        ["/paused", true, "/paused", true],
+        ["/fallbackAfterSeconds", 0, "/options/fallbackAfterSeconds", null],
+        ["/rebootTimeoutSeconds", 4000, "/rebootTimeoutSeconds", 4000],
+        ["/verifyTimeoutSeconds", 2000, "/verify/activeDeadlineSeconds", 2000],
+        ["/activeDeadlineSeconds", 90, "/activeDeadlineSeconds", 90],
+    ]);
+    serde_json::from_value(rows).unwrap()
+}
 
 /// Returns a spec in which every field is set, so that its JSON contains all fields.
 fn upgrade_of_both_systems() -> Value {
@@ -142,16 +146,16 @@ fn spec_of(input: &Value) -> Value {
 
 #[test]
 fn every_field_reaches_node_op() {
-    let table: Vec<(String, Value, String, Value)> = serde_saphyr::from_str(FIELDS).unwrap();
+    let table = fields();
     let plain = upgrade_of_both_systems();
-    for (field, value, arrival, expected) in &table {
+    for (field, value, target, expected) in &table {
         let mut input = plain.clone();
         *input
             .pointer_mut(field)
             .unwrap_or_else(|| panic!("no field {field}")) = value.clone();
         let built = spec_of(&input);
-        let arrived = built.pointer(arrival).cloned().unwrap_or_default();
-        assert_eq!(&arrived, expected, "{field} at {arrival}");
+        let actual = built.pointer(target).cloned().unwrap_or_default();
+        assert_eq!(&actual, expected, "{field} at {target}");
         assert_ne!(built, spec_of(&plain), "{field} changes nothing");
     }
     let named: BTreeSet<&str> = table
