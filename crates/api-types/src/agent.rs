@@ -285,18 +285,18 @@ pub enum UpgradeCode {
 pub enum OverridableCheck {
     /// The image has no Kubernetes, and the node runs it.
     NoKubernetes,
-    /// The image has another distribution of Kubernetes than the node, such as k0s and k3s.
+    /// The image and the node have different distributions of Kubernetes, such as k0s and k3s.
     OtherKubernetes,
-    /// The image has another Linux distribution than the node.
+    /// The image and the node have different Linux distributions.
     OtherDistribution,
     /// The image has an older minor version of Kubernetes than the control-plane node.
     KubernetesDowngrade,
     /// The minor version of Kubernetes in the image is too far from those in the cluster.
     KubernetesSkew,
-    /// With the image, the disk is so full that the kubelet deletes the images of drained Pods, and
-    /// no registry responds from which the node could pull them again.
+    /// The disk is so full that the kubelet would delete the images of drained Pods. No registry
+    /// responds, so the node could not pull them again.
     ImageDiskFull,
-    /// The image is for another hardware model than the node, such as generic and rpi4.
+    /// The image and the node are for different hardware models, such as generic and rpi4.
     OtherModel,
     /// The image has no FIPS support, and the node has it.
     NoFips,

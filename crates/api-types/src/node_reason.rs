@@ -16,7 +16,7 @@ pub enum NodeReason {
     Skipped,
     /// Result: the preflight command failed or timed out.
     PreflightFailed,
-    /// Result: an image is for another architecture than the node's.
+    /// Result: an image does not match the node's architecture.
     WrongArchitecture,
     /// Result: Pods on the node can never be evicted, because of the drain options or a
     /// PodDisruptionBudget.
@@ -101,7 +101,7 @@ pub enum NodeReason {
     RebootForced,
     /// Warning: the command succeeded, and wrote a warning to its termination message.
     CommandWarning,
-    /// Warning: after an upgrade, the kubelet reports another minor version than the image has.
+    /// Warning: after an upgrade, the kubelet's minor version differs from that of the image.
     KubeletVersionDiffers,
 
     /// A reason from a newer version of this operator.

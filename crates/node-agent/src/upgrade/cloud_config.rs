@@ -38,7 +38,7 @@ pub(super) fn boots_active(target: &Target<'_>) -> CheckResult {
     match grub::block_with_other_default(&target.node_root) {
         Ok(Some(block)) if block != grub::OEM_ENVIRONMENT => fatal(
             UpgradeCode::Redirected,
-            format!("/{block} of the node makes GRUB boot another system than the active one."),
+            format!("/{block} of the node makes GRUB boot a system other than the active one."),
             "Remove saved_entry from that file with grub2-editenv, and retry.",
         ),
         _ => Ok(()),
