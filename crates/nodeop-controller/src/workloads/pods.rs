@@ -188,7 +188,7 @@ fn has_readiness_changed_within(pod: &Pod, time: SignedDuration, now: Timestamp)
 /// Returns `true` if the Pod has ended, or will never be Ready again because a part of its work is
 /// done. The steps of a CI or workflow Pod are containers that exit one after the other.
 pub(super) fn is_finishing(pod: &Pod) -> bool {
-    let has_succeeded_partly = containers(pod)
+    let has_succeeded_partly = app_containers(pod)
         .filter_map(|container| container.state.as_ref()?.terminated.as_ref())
         .any(|ended| ended.exit_code == 0);
     matches!(phase(pod), Some("Succeeded" | "Failed"))
@@ -202,10 +202,29 @@ fn previous_run(container: &ContainerStatus) -> Option<SignedDuration> {
     Some(end.0.duration_since(start.0))
 }
 
-pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+pub(super) fn app_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.status
         .iter()
         .flat_map(|status| status.container_statuses.iter().flatten())
+}
+
+/// Returns the containers that run as long as the Pod does: its app containers and its sidecars,
+/// which are init containers with `restartPolicy: Always`.
+fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    let is_sidecar = |status: &&ContainerStatus| {
+        pod.spec
+            .iter()
+            .flat_map(|spec| spec.init_containers.iter().flatten())
+            .any(|container| {
+                container.name == status.name
+                    && container.restart_policy.as_deref() == Some("Always")
+            })
+    };
+    pod.status
+        .iter()
+        .flat_map(|status| status.init_container_statuses.iter().flatten())
+        .filter(is_sidecar)
+        .chain(app_containers(pod))
 }
 
 pub(super) fn restarts(pod: &Pod) -> i64 {
@@ -243,6 +262,24 @@ mod tests {
             let found =
                 (100..200).find(|&now| !may_crash_again(&parse(&pod), Some(&host), at(now)));
             assert_eq!(found, Some(proven_at), "{pod}");
+        }
+    }
+
+    #[test]
+    fn sidecar_crashes_like_container() {
+        for (restart_policy, expected) in [(Some("Always"), true), (None, false)] {
+            let ended = json!({"exitCode": 1, "startedAt": at(60), "finishedAt": at(90)});
+            let pod: Pod = parse(&json!({
+                "spec": {"containers": [],
+                    "initContainers": [{"name": "c", "restartPolicy": restart_policy}]},
+                "status": {
+                    "conditions": [{"type": "Ready", "status": "True",
+                        "lastTransitionTime": at(100)}],
+                    "initContainerStatuses": [{"name": "c", "restartCount": 1,
+                        "lastState": {"terminated": ended}}]},
+            }));
+            assert_eq!(may_crash_again(&pod, None, at(120)), expected);
+            assert_eq!(restarts(&pod), i64::from(expected));
         }
     }
 

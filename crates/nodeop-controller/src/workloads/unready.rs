@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::text::one_line;
 
-use super::pods::{containers, is_available, node_of};
+use super::pods::{app_containers, is_available, node_of};
 use crate::state::observed::phase;
 
 /// Maximum size of a container's reason, and of the scheduler's message, in bytes.
@@ -94,7 +94,7 @@ fn all_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.status
         .iter()
         .flat_map(|status| status.init_container_statuses.iter().flatten())
-        .chain(containers(pod))
+        .chain(app_containers(pod))
 }
 
 /// A Pod that a workload is waiting for.
