@@ -417,6 +417,9 @@ pub struct ReplacementWait {
     /// Time at which the drain last advanced, or the replacements were found Ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
+    /// Time at which the replacements were last found Ready while the drain was held up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_ready_time: Option<Time>,
     /// True if no Pod has to leave the node any more.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub drained: bool,

@@ -28,7 +28,9 @@
 //! the drain may depend on an operator or an admission webhook that it has evicted. The wait then
 //! takes the same course, but ends in `Watching` instead of `Passed`. That phase releases the
 //! second wave too, because Longhorn's PDB waits for the volumes of pinned Pods. It keeps counting,
-//! less and less often, and the wait starts over when another Pod leaves.
+//! less and less often, and the wait starts over when another Pod leaves. By then, `db-0` may be
+//! gone, and `web-2` may fail its readiness probe for that reason. So while an evicted Pod has no
+//! node, a replacement that was found Ready before does not count against its node.
 //!
 //! ```text
 //! Evicting ──▶ Scheduling ──▶ Starting ──▶ Passed
@@ -156,7 +158,8 @@ impl Wait {
     pub(super) fn matters(&self, missing: &MissingReplicas) -> bool {
         missing.is_unready_on_upgraded_node()
             || missing.is_down_without_node()
-            || (self.state.phase == Phase::Scheduling && missing.lacks_scheduled_pod())
+            || (missing.lacks_scheduled_pod()
+                && (self.state.phase == Phase::Scheduling || self.state.last_ready_time.is_some()))
     }
 
     /// Returns the next state and the action for these counts.
@@ -174,9 +177,9 @@ impl Wait {
             return (self, Action::AwaitScheduling(workload));
         }
 
-        let failing = failing(counts, situation);
+        let failing = failing(counts, situation, self.state.last_ready_time.as_ref());
         let Some(&first) = failing.first() else {
-            self.proceed(situation);
+            self.proceed(counts, situation);
             return (self, Action::Proceed);
         };
         self.state.phase = Phase::Starting;
@@ -193,7 +196,7 @@ impl Wait {
     }
 
     /// Makes the transition after a count that has found nothing to wait for.
-    fn proceed(&mut self, situation: &Situation<'_>) {
+    fn proceed(&mut self, counts: &WorkloadCounts, situation: &Situation<'_>) {
         let now = situation.now;
         match (self.state.phase, situation.drain) {
             // The longer the drain is held up, the less frequent the counts become.
@@ -202,7 +205,13 @@ impl Wait {
                 let interval = now.duration_since(since).clamp(MIN_INTERVAL, MAX_INTERVAL);
                 self.state.next_check_time = now.checked_add(interval).ok().map(Time);
             }
-            (_, DrainState::HeldUp) => self.enter(Phase::Watching, now, Some(MIN_INTERVAL)),
+            (_, DrainState::HeldUp) => {
+                self.enter(Phase::Watching, now, Some(MIN_INTERVAL));
+                let mut missing = counts.missing_replicas.iter();
+                if !missing.any(MissingReplicas::is_unready_on_upgraded_node) {
+                    self.state.last_ready_time = Some(Time(now));
+                }
+            }
             _ => self.enter(Phase::Passed, now, None),
         }
     }
@@ -245,7 +254,11 @@ fn unscheduled(counts: &WorkloadCounts) -> Option<&Workload> {
 }
 
 /// Returns the workloads whose unready Pods on upgraded nodes count against those nodes.
-fn failing<'a>(counts: &'a WorkloadCounts, situation: &Situation<'_>) -> Vec<&'a MissingReplicas> {
+fn failing<'a>(
+    counts: &'a WorkloadCounts,
+    situation: &Situation<'_>,
+    last_ready_time: Option<&Time>,
+) -> Vec<&'a MissingReplicas> {
     // A database may have found no room on another node, or may have left in the second wave while
     // the first was held up. It is down until this node is back, and its clients cannot start
     // either, so waiting for them would only prolong the outage. An evicted Ceph monitor is no such
@@ -253,6 +266,18 @@ fn failing<'a>(counts: &'a WorkloadCounts, situation: &Situation<'_>) -> Vec<&'a
     let has_outage = counts.missing_replicas.iter().any(|missing| {
         missing.is_down_without_node() && !situation.protected.contains(&missing.workload)
     });
+    // If the database has a standby, the outage does not show in its own counts. It shows in a
+    // client that was Ready before the second wave, and no longer is.
+    let is_any_pod_without_node = counts
+        .missing_replicas
+        .iter()
+        .any(MissingReplicas::lacks_scheduled_pod);
+    let may_miss_evicted_pod = |missing: &MissingReplicas| {
+        let was_ready = last_ready_time
+            .zip(missing.pods.first_unready_created.as_ref())
+            .is_some_and(|(checked, created)| created < checked);
+        has_outage || (was_ready && is_any_pod_without_node)
+    };
     // Even during such an outage, the drain does not evict the Pods that keep a workload alive.
     let still_serves_here = |missing: &MissingReplicas| {
         situation.drain == DrainState::HeldUp && missing.pods.ready_here > 0
@@ -261,7 +286,7 @@ fn failing<'a>(counts: &'a WorkloadCounts, situation: &Situation<'_>) -> Vec<&'a
         .missing_replicas
         .iter()
         .filter(|missing| missing.is_unready_on_upgraded_node())
-        .filter(|missing| !has_outage || still_serves_here(missing))
+        .filter(|missing| !may_miss_evicted_pod(missing) || still_serves_here(missing))
         .collect()
 }
 

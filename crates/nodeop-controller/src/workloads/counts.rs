@@ -43,7 +43,7 @@ impl WorkloadCounts {
     /// Adds the Ready Pods of a workload to the total.
     pub(super) fn add_ready(&mut self, pods: &PodCounts, recorded: u32) {
         self.ready = self.ready.saturating_add(pods.ready.min(recorded));
-        self.newest_ready = shortest(self.newest_ready, pods.newest_ready);
+        self.newest_ready = least(self.newest_ready, pods.newest_ready);
     }
 }
 
@@ -97,6 +97,8 @@ pub(crate) struct PodCounts {
     pub newest_ready: Option<SignedDuration>,
     /// The shortest time for which a Pod has been starting without an error.
     pub newest_starting: Option<SignedDuration>,
+    /// The creation time of the oldest starting Pod on this node or on an upgraded one.
+    pub first_unready_created: Option<Time>,
     /// The Ready Pod on which the workload relies during drains.
     pub survivor: Option<ReadyPod>,
     /// `true` if a Pod on this node has restarted or stopped being Ready since the previous count.
@@ -144,7 +146,7 @@ impl PodCounts {
             return;
         }
         if Cause::from_pod(pod).is_normal_start() {
-            self.newest_starting = shortest(self.newest_starting, readiness_age(pod, now));
+            self.newest_starting = least(self.newest_starting, readiness_age(pod, now));
         }
         if record.was_unready(pod) && !has_restarted {
             self.already_unready += 1;
@@ -156,6 +158,10 @@ impl PodCounts {
             self.starting += 1;
         }
         let is_upgraded = matches!(location, Location::UpgradedNode(_));
+        if is_upgraded || location == Location::ThisNode {
+            self.first_unready_created =
+                least(self.first_unready_created.take(), pod.creation_timestamp());
+        }
         if !is_upgraded || self.on_upgraded_nodes().count() < MAX_FAILED_UPGRADED_NODES {
             let describe = if is_available(pod) && (has_restarted || restarts(pod) > 0) {
                 UnreadyPod::flapping
@@ -172,7 +178,7 @@ impl PodCounts {
         let is_here = *location == Location::ThisNode;
         self.ready += 1;
         self.ready_here += u32::from(is_here);
-        self.newest_ready = shortest(self.newest_ready, readiness_age(pod, now));
+        self.newest_ready = least(self.newest_ready, readiness_age(pod, now));
         let ready = ReadyPod {
             is_safe_from_drains: !is_here && *location != Location::DisruptedNode,
             created: pod.creation_timestamp(),
@@ -197,7 +203,7 @@ impl PodCounts {
     }
 }
 
-fn shortest(one: Option<SignedDuration>, other: Option<SignedDuration>) -> Option<SignedDuration> {
+fn least<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
     one.into_iter().chain(other).min()
 }
 

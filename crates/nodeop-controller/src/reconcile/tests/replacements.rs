@@ -543,3 +543,29 @@ async fn timeout_runs_only_while_nothing_improves() {
         }
     }
 }
+
+/// The first wave is held up, as it is by Longhorn in every drain. The client's readiness probe
+/// needs the primary, which leaves in the second wave.
+#[tokio::test(start_paused = true)]
+async fn client_is_not_judged_again_without_primary() {
+    for is_primary_down in [true, false] {
+        let mut world = failing_replacement(&json!({}), |world| {
+            deploy(world, "StatefulSet", "db", &["b", "c"], &pinned());
+            deploy(world, "ReplicaSet", "api", &["b"], &json!({}));
+            set_pdb(world, "api", Pdb::with_pods(2).requiring(1).healthy(1));
+        })
+        .await;
+        run_for(&mut world, 20).await;
+        set_pod_ready(&world, "web-1", true);
+        run_for(&mut world, 30).await;
+        assert!(exists(&world, "api-0") && !exists(&world, "db-0"));
+        if !is_primary_down {
+            add_pod(&world, "StatefulSet", "db-0", "c", &json!({}));
+        }
+        set_pod_ready(&world, "web-1", false);
+        add_pod(&world, "ReplicaSet", "api-1", "c", &json!({}));
+        set_pdb(&world, "api", Pdb::with_pods(2).requiring(1));
+        run_for(&mut world, 60).await;
+        assert_eq!(is_written(&world, "b"), is_primary_down);
+    }
+}
