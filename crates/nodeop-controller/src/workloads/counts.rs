@@ -99,6 +99,8 @@ pub(crate) struct PodCounts {
     pub newest_starting: Option<SignedDuration>,
     /// The creation time of the oldest starting Pod on this node or on an upgraded one.
     pub first_unready_created: Option<Time>,
+    /// The creation time of the newest Ready Pod.
+    pub last_ready_created: Option<Time>,
     /// The Ready Pod on which the workload relies during drains.
     pub survivor: Option<ReadyPod>,
     /// `true` if a Pod on this node has restarted or stopped being Ready since the previous count.
@@ -179,6 +181,7 @@ impl PodCounts {
         self.ready += 1;
         self.ready_here += u32::from(is_here);
         self.newest_ready = least(self.newest_ready, readiness_age(pod, now));
+        self.last_ready_created = self.last_ready_created.take().max(pod.creation_timestamp());
         let ready = ReadyPod {
             is_safe_from_drains: !is_here && *location != Location::DisruptedNode,
             created: pod.creation_timestamp(),
@@ -186,6 +189,11 @@ impl PodCounts {
             is_here,
         };
         self.survivor = self.survivor.take().max(Some(ready));
+    }
+
+    /// Returns `true` if a Pod on the new image is not Ready, although a newer Pod is.
+    pub(super) fn has_overtaken_pod(&self) -> bool {
+        self.first_unready_created.is_some() && self.first_unready_created < self.last_ready_created
     }
 
     pub(crate) fn is_unready_on_upgraded_node(&self) -> bool {
@@ -207,8 +215,8 @@ fn least<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
     one.into_iter().chain(other).min()
 }
 
-/// A workload that has fewer Ready Pods than before the disruption, and fewer than its owner wants
-/// now.
+/// A workload that has fewer Ready Pods than its owner wants now, and fewer than before the
+/// disruption, not counting those that a scale-up has added since.
 #[derive(Debug)]
 pub(super) struct MissingReplicas {
     pub workload: Workload,

@@ -118,7 +118,10 @@ pub(super) async fn count_workloads(
     };
     for candidate in workloads {
         counts.add_ready(&candidate.pods, candidate.expected);
-        if candidate.pods.ready < candidate.expected && matters(&candidate) {
+        // An autoscaler may answer a crashing replacement with a further Pod on the old image, and
+        // so restore the count. A stuck rollout looks the same, but had unready Pods at the claim.
+        let may_hide_failure = record.unready.is_empty() && candidate.pods.has_overtaken_pod();
+        if (candidate.pods.ready < candidate.expected || may_hide_failure) && matters(&candidate) {
             let desired = desired(pass.context, &candidate.workload).await?;
             add_if_still_wanted(&mut counts, candidate, &desired, node);
         }
@@ -247,6 +250,10 @@ fn add_if_still_wanted(
     };
     if matches!(desired, Desired::Unknown) && wanted < *expected {
         counts.may_grow = Some(workload.clone());
+    }
+    // The Ready Pods are enough only because some of them come from a scale-up.
+    if matches!(desired, Desired::Pods(..)) && pods.ready >= *expected {
+        *expected = pods.ready + 1;
     }
     *expected = wanted.min(*expected);
     if pods.ready < *expected {

@@ -569,3 +569,44 @@ async fn client_is_not_judged_again_without_primary() {
         assert_eq!(is_written(&world, "b"), is_primary_down);
     }
 }
+
+fn scale(world: &World, app: &str, replicas: u32) {
+    let spec = json!({"spec": {"replicas": replicas}});
+    world.patch(&owner_path("ReplicaSet", app), spec);
+}
+
+/// An autoscaler answers the lost replica with a further Pod, which starts on the old image.
+#[tokio::test(start_paused = true)]
+async fn scale_up_does_not_hide_unready_replacement() {
+    let mut world = failing_replacement(&json!({}), |_| {}).await;
+    run_for(&mut world, 60).await;
+    scale(&world, "web", 2);
+    add_pod(&world, "ReplicaSet", "web-2", "c", &json!({}));
+    run_for(&mut world, 600).await;
+    assert_only_first_node_failed(&world, "web-1 on a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn pod_of_scale_up_is_not_awaited() {
+    let mut world = failing_replacement(&json!({}), |_| {}).await;
+    run_for(&mut world, 60).await;
+    scale(&world, "web", 2);
+    add_unready_pod(&world, "ReplicaSet", "web-2", "a");
+    set_pod_ready(&world, "web-1", true);
+    run_for(&mut world, 30).await;
+    assert!(is_written(&world, "b"));
+}
+
+/// A stuck rollout also has fewer Ready Pods than its owner wants, and its broken Pod moves too.
+#[tokio::test(start_paused = true)]
+async fn broken_pod_of_stuck_rollout_is_not_awaited() {
+    let mut world = failing_replacement(&json!({}), |world| {
+        scale(world, "web", 2);
+        add_unready_pod(world, "ReplicaSet", "web-broken", "b");
+    })
+    .await;
+    run_for(&mut world, 20).await;
+    add_pod(&world, "ReplicaSet", "web-2", "c", &json!({}));
+    run_for(&mut world, 30).await;
+    assert!(is_written(&world, "b"));
+}
