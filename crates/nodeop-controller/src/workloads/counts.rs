@@ -30,21 +30,13 @@ pub(super) struct WorkloadCounts {
     /// A workload that has fewer Pods than before, and whose owner cannot be read. Its operator may
     /// be about to create a Pod, or may have scaled down.
     pub may_grow: Option<Workload>,
-    /// The Ready Pods of all counted workloads. Each has at most its recorded number, so that an
-    /// autoscaler cannot prolong a wait.
+    /// The recorded Pods of all counted workloads that are Ready, or no longer wanted. An
+    /// autoscaler can therefore neither prolong a wait nor cancel its progress.
     pub ready: u32,
     /// The time since one of these Pods has last become Ready.
     pub newest_ready: Option<SignedDuration>,
     /// The runs of the workloads' Ready Pods on the node.
     pub runs: Runs,
-}
-
-impl WorkloadCounts {
-    /// Adds the Ready Pods of a workload to the total.
-    pub(super) fn add_ready(&mut self, pods: &PodCounts, recorded: u32) {
-        self.ready = self.ready.saturating_add(pods.ready.min(recorded));
-        self.newest_ready = least(self.newest_ready, pods.newest_ready);
-    }
 }
 
 /// Where a Pod is, relative to the node whose workloads are counted.
@@ -191,6 +183,11 @@ impl PodCounts {
         self.survivor = self.survivor.take().max(Some(ready));
     }
 
+    /// Returns the number of Pods that are Ready, or are expected to become Ready.
+    pub(super) fn existing(&self) -> u32 {
+        self.ready + self.starting + self.unscheduled
+    }
+
     /// Returns `true` if a Pod on the new image is not Ready, although a newer Pod is.
     pub(super) fn has_overtaken_pod(&self) -> bool {
         self.first_unready_created.is_some() && self.first_unready_created < self.last_ready_created
@@ -211,7 +208,7 @@ impl PodCounts {
     }
 }
 
-fn least<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
+pub(super) fn least<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
     one.into_iter().chain(other).min()
 }
 

@@ -11,7 +11,7 @@ use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
-use super::counts::{Baseline, Location, MissingReplicas, PodCounts, WorkloadCounts};
+use super::counts::{Baseline, Location, MissingReplicas, PodCounts, WorkloadCounts, least};
 use super::pods::{
     Runs, is_available, is_finishing, may_be_between_crashes, may_crash_again, node_of,
 };
@@ -116,14 +116,29 @@ pub(super) async fn count_workloads(
         runs,
         ..WorkloadCounts::default()
     };
-    for candidate in workloads {
-        counts.add_ready(&candidate.pods, candidate.expected);
+    for mut candidate in workloads {
+        let recorded = candidate.expected;
         // An autoscaler may answer a crashing replacement with a further Pod on the old image, and
         // so restore the count. A stuck rollout looks the same, but had unready Pods at the claim.
         let may_hide_failure = record.unready.is_empty() && candidate.pods.has_overtaken_pod();
-        if (candidate.pods.ready < candidate.expected || may_hide_failure) && matters(&candidate) {
+        let is_checked =
+            (candidate.pods.ready < recorded || may_hide_failure) && matters(&candidate);
+        if is_checked {
             let desired = desired(pass.context, &candidate.workload).await?;
-            add_if_still_wanted(&mut counts, candidate, &desired, node);
+            if matches!(desired, Desired::Unknown) && candidate.pods.existing() < recorded {
+                counts.may_grow = Some(candidate.workload.clone());
+            }
+            candidate.expected = expected_now(&candidate, &desired, node);
+        } else {
+            candidate.expected = recorded.min(candidate.pods.existing());
+        }
+        let missing = candidate.expected.saturating_sub(candidate.pods.ready);
+        counts.ready = counts
+            .ready
+            .saturating_add(recorded.saturating_sub(missing));
+        counts.newest_ready = least(counts.newest_ready, candidate.pods.newest_ready);
+        if is_checked && missing > 0 {
+            counts.missing_replicas.push(candidate);
         }
     }
     Ok(counts)
@@ -227,37 +242,22 @@ fn locate(pass: &ReconcileContext<'_>, node: &str, pod: &Pod) -> Location {
     }
 }
 
-/// Adds `missing` to `counts`, unless the workload no longer wants the missing Pods.
-fn add_if_still_wanted(
-    counts: &mut WorkloadCounts,
-    mut missing: MissingReplicas,
-    desired: &Desired,
-    node: &Node,
-) {
+/// Returns how many Ready Pods a workload needs, given what its owner wants now.
+fn expected_now(recorded: &MissingReplicas, desired: &Desired, node: &Node) -> u32 {
     let MissingReplicas {
         workload,
         expected,
         pods,
-    } = &mut missing;
-    let wanted = match desired {
+    } = recorded;
+    match desired {
         Desired::Nothing => 0,
         Desired::Pods(_, spec) if workload.is_daemon_set() => {
-            u32::from(placement::admits_spec(node, spec, &[]))
+            u32::from(placement::admits_spec(node, spec, &[])).min(*expected)
         }
-        Desired::Pods(replicas, _) => *replicas,
+        // If the recorded number is Ready, a Pod of a scale-up may hide one that is not.
+        Desired::Pods(replicas, _) => (*expected).max(pods.ready + 1).min(*replicas),
         // The owner cannot be read, so assume that it wants as many Pods as it has.
-        Desired::Unknown => pods.ready + pods.starting + pods.unscheduled,
-    };
-    if matches!(desired, Desired::Unknown) && wanted < *expected {
-        counts.may_grow = Some(workload.clone());
-    }
-    // The Ready Pods are enough only because some of them come from a scale-up.
-    if matches!(desired, Desired::Pods(..)) && pods.ready >= *expected {
-        *expected = pods.ready + 1;
-    }
-    *expected = wanted.min(*expected);
-    if pods.ready < *expected {
-        counts.missing_replicas.push(missing);
+        Desired::Unknown => pods.existing().min(*expected),
     }
 }
 

@@ -9,7 +9,8 @@
 //! As with a Deployment's progress deadline, a wait times out only when nothing has improved for
 //! the whole timeout. Six Pods that share a slow line may need 150 s each, and so 900 s together.
 //! Progress is a new highest number of Ready Pods. A crash loop therefore makes progress at most
-//! once, and the wait is bounded by the number of Pods.
+//! once, and the wait is bounded by the number of Pods. A Pod that its owner no longer wants counts
+//! as Ready, or a scale-down of one workload would cancel the progress of another.
 //!
 //! A wait counts all workloads only when the awaited one is back, and at its timeout. So it learns
 //! of progress late, and takes the time from the Pod that became Ready last. If the last of three

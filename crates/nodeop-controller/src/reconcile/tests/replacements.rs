@@ -610,3 +610,24 @@ async fn broken_pod_of_stuck_rollout_is_not_awaited() {
     run_for(&mut world, 30).await;
     assert!(is_written(&world, "b"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn scale_down_does_not_cancel_progress() {
+    let mut world = second_node_is_next();
+    for app in ["p", "q"] {
+        deploy(&world, "ReplicaSet", app, &["b"], &json!({}));
+    }
+    deploy(&world, "ReplicaSet", "web", &["b", "a", "a"], &json!({}));
+    settle(&mut world).await;
+    for pod in ["p-1", "q-1"] {
+        add_unready_pod(&world, "ReplicaSet", pod, "a");
+    }
+    run_for(&mut world, 400).await;
+    scale(&world, "web", 1);
+    world.remove(&pod_path("web-2"));
+    set_pod_ready(&world, "q-1", true);
+    run_for(&mut world, 400).await;
+    set_pod_ready(&world, "p-1", true);
+    run_for(&mut world, 30).await;
+    assert!(is_written(&world, "b"));
+}
