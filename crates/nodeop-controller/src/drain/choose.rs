@@ -44,6 +44,8 @@ pub(super) struct PodChoice {
     pub staying_ready: ReadyCounts,
     /// `true` if the drain evicts a Pod that cannot run until the node is back.
     pub evicts_pinned: bool,
+    /// `true` if a PDB makes the drain wait until a Pod has finished its work.
+    pub awaits_job: bool,
 }
 
 /// Gives each Pod of a node its rule.
@@ -99,7 +101,10 @@ impl PodChoice {
                 let left = RemainingPod::new(&pod, why);
                 self.last_ready.push((pod, left));
             }
-            Action::Evict | Action::EvictInSecondWave => self.add_eviction(pod, rule),
+            Action::Evict | Action::EvictInSecondWave => {
+                self.awaits_job |= pdb::keeps_until_finished(&facts.constraints.pdbs, &pod);
+                self.add_eviction(pod, rule);
+            }
         }
     }
 
@@ -139,6 +144,7 @@ impl PodChoice {
             self.with_pvcs.push(left.clone());
         }
         if left.is_blocked {
+            self.awaits_job |= pdb::keeps_until_finished(&facts.constraints.pdbs, pod);
             self.held.push(left);
         } else {
             self.kept.0.push(KeptPod {

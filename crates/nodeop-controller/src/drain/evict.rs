@@ -7,6 +7,8 @@
 //! A stage starts when each Pod of the earlier stages is gone or has been denied. It does not wait
 //! for denied Pods: Longhorn's PDB, for example, stays closed until the volumes of the later stages
 //! are detached. The second wave also waits for the replacements; see `workloads::before_command`.
+//! And it waits for a Job whose PDB keeps it on the node, because that may be the backup of a
+//! pinned database.
 
 use std::collections::BTreeMap;
 
@@ -144,7 +146,12 @@ impl DrainPlan {
         let deadline = Instant::now() + context.requests.timeout / 2;
         let mut stages: BTreeMap<Stage, Vec<&(Pod, Rule)>> = BTreeMap::new();
         for eviction @ (pod, rule) in &choice.evict {
-            let stage = Stage::for_pod(pod, *rule);
+            // The denial of a Job's eviction is what the status has to show, even if it is pinned.
+            let stage = if pdb::keeps_until_finished(&self.pdbs, pod) {
+                Stage::Movable
+            } else {
+                Stage::for_pod(pod, *rule)
+            };
             stages.entry(stage).or_default().push(eviction);
         }
         // A last Ready Pod is neither gone nor denied, so it holds back the stages after its own.
@@ -164,7 +171,7 @@ impl DrainPlan {
         for (stage, pods) in stages {
             let must_wait = (stage != Stage::Movable && is_any_leaving(&left))
                 || awaits_replacement.is_some_and(|earlier| earlier < stage)
-                || (stage.is_second_wave() && waves == Waves::FirstOnly);
+                || (stage.is_second_wave() && (waves == Waves::FirstOnly || choice.awaits_job));
             if must_wait {
                 deferred.extend(pods.into_iter().map(|(pod, _)| (pod, stage)));
             } else {

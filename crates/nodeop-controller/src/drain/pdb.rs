@@ -96,6 +96,14 @@ pub(crate) fn permanent_blocker(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) ->
     }
 }
 
+/// Returns `true` if a PDB that no operator manages keeps this Pod until it has finished.
+pub(super) fn keeps_until_finished(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
+    runs_to_completion(pod)
+        && is_ready(pod)
+        && !is_managed(pdbs, pod)
+        && covering(pdbs, pod).into_iter().any(never_allows_eviction)
+}
+
 fn several(pdbs: &[&PodDisruptionBudget]) -> Option<String> {
     let names: Vec<String> = pdbs.iter().map(|pdb| display(pdb)).collect();
     (!names.is_empty()).then(|| {

@@ -631,3 +631,22 @@ async fn scale_down_does_not_cancel_progress() {
     run_for(&mut world, 30).await;
     assert!(is_written(&world, "b"));
 }
+
+/// A backup needs its database until it has finished.
+#[tokio::test(start_paused = true)]
+async fn second_wave_waits_for_protected_job() {
+    for placement in [pinned(), json!({})] {
+        let mut world = second_node_is_next();
+        deploy(&world, "StatefulSet", "db", &["b", "a"], &pinned());
+        let job = with(placement, &json!({"spec": {"restartPolicy": "Never"}}));
+        add_pod(&world, "Job", "backup-0", "b", &job);
+        set_pdb(&world, "backup", Pdb::with_pods(1).requiring(1));
+        run_for(&mut world, 100).await;
+        assert!(exists(&world, "db-0"), "{job}");
+        assert!(message(&world, "b").contains("until it has finished"));
+        let succeeded = json!({"status": {"phase": "Succeeded"}});
+        world.patch(&pod_path("backup-0"), succeeded);
+        run_for(&mut world, 40).await;
+        assert!(!exists(&world, "db-0") && is_written(&world, "b"), "{job}");
+    }
+}
