@@ -105,9 +105,12 @@ impl World {
         let upgrade = self.store.get(Kind::NodeOpUpgrade, MAIN)?;
         let status = &upgrade["status"];
         let is_current = status["observedGeneration"] == upgrade["metadata"]["generation"];
+        // The timeout for workloads starts again after each pull of a large image.
+        let last_pull = self.apps.pulls.values().copied().max().unwrap_or_default();
         let last_change = self
             .history
             .last_progress
+            .max(last_pull)
             .max(self.script.last_disturbance)
             .max(self.history.requests[MAIN].edited_at);
         match text(&status["phase"]) {
