@@ -11,7 +11,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use e2e::assets::{self, Progress, Tool, Visibility};
 use e2e::chart;
 use e2e::cluster::Cluster;
@@ -98,6 +98,7 @@ async fn main() -> anyhow::Result<()> {
     match env::args().nth(1).as_deref() {
         Some("without-root") => Box::pin(without_root()).await,
         Some("machine") => Box::pin(machine()).await,
+        Some(flag) if flag.starts_with('-') => bail!("start the demo with `cargo xtask demo`"),
         keep => {
             let recording = env::args_os().nth(2).map(PathBuf::from);
             Box::pin(everything(keep == Some("keep"), recording.as_deref())).await
