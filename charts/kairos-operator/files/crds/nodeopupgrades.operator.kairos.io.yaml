@@ -546,7 +546,7 @@ spec:
            type: string
          type: object
         completionTime:
-         description: Time at which the last node finished or the upgrade failed.
+         description: Time at which the last node finished or the upgrade failed, or its rollback ended.
          format: date-time
          type: string
         conditions:

@@ -40,7 +40,7 @@ pub struct NodeOpUpgradeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
 
-    /// Time at which the last node finished or the upgrade failed.
+    /// Time at which the last node finished or the upgrade failed, or its rollback ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,
 

@@ -14,6 +14,7 @@ use api_types::nodeopupgrade::{
     Deferral, NodeOpUpgrade, NodeOpUpgradeStatus, RollbackNode, RollbackPhase, RollbackStatus,
     UpgradePhase,
 };
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use operator_runtime::conditions;
 use operator_runtime::text::one_line;
@@ -211,6 +212,7 @@ fn in_progress(
         .and_then(|node_op| node_op.status.clone())
         .unwrap_or_default();
     status.phase = Some(UpgradePhase::Running);
+    status.completion_time = None;
     status.current = reported.current;
     let nodes: Vec<&String> = rollback.nodes.keys().collect();
     let detail = reported.message.map(|message| format!(" {message}"));
@@ -257,6 +259,17 @@ fn finished(
     now: Timestamp,
 ) -> NodeOpUpgradeStatus {
     status.phase = Some(UpgradePhase::Failed);
+    let first_reported = upgrade
+        .status
+        .as_ref()
+        .filter(|stored| {
+            stored
+                .rollback
+                .as_ref()
+                .is_some_and(RollbackStatus::is_finished)
+        })
+        .and_then(|stored| stored.completion_time.clone());
+    status.completion_time = first_reported.or(Some(Time(now)));
     status.current = None;
     let rolled_back = rollback
         .rolled_back

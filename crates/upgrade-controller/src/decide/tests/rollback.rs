@@ -77,6 +77,18 @@ fn upgrade_finishes_as_failed_after_rollback() {
     assert!(!entry.message.as_ref().unwrap().contains("Roll it back"));
 }
 
+// The guide tells scripts to wait for this field.
+#[test]
+fn completion_time_is_end_of_rollback() {
+    let mut fixture = started(SPEC);
+    assert_eq!(fixture.status().completion_time, None);
+    fixture.second = 100;
+    fixture.report_rollback(COMPLETED, "b: {phase: Completed}");
+    fixture.second = 200;
+    fixture.reconcile();
+    assert_eq!(fixture.status().completion_time, Some(Time(at(100))));
+}
+
 // Another node may be in progress for a long time after the failure.
 #[test]
 fn coming_rollback_replaces_advice() {
