@@ -21,6 +21,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_runtime::conditions;
 
+use super::change::Change;
 use super::plan::{
     Action, DELETION_POLL, Observed, Plan, Then, act, is_own, is_replaced, is_running, reported,
     waiting,
@@ -189,7 +190,11 @@ fn can_stop(node_op: &NodeOp) -> bool {
         && reported(node_op).is_none_or(|status| !status.node_statuses.values().any(awaits_reboot))
 }
 
-/// Stops and deletes the NodeOp before the upgrade restarts. Returns `None` once it is gone.
+/// Deletes the NodeOp before the upgrade restarts. Returns `None` once it is gone.
+///
+/// A retry stops the rollback, because it asks for the same image again. A new image lets it
+/// finish. That image may have to wait a week for its maintenance window, and it needs a working
+/// image to fall back to.
 pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
     let upgrade = observed.upgrade;
     let node_op = own_node_op(observed)?;
@@ -205,11 +210,20 @@ pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
         phase: Some(UpgradePhase::Running),
         ..status::with_rollback(stored, upgrade, rollback, Some(node_op), now)
     };
-    let message = format!(
-        "The edit or retry takes effect when nodeop/{} has finished the rollback of its current \
-         node, and is deleted.",
-        node_op.name_any()
-    );
+    let may_finish =
+        upgrade.spec.rollback_on_failure && Change::classify(upgrade) == Change::NewImage;
+    let name = node_op.name_any();
+    let message = if may_finish {
+        format!(
+            "The new image follows when nodeop/{name} has rolled the failed nodes back. To stop \
+             that rollback, set spec.rollbackOnFailure to false."
+        )
+    } else {
+        format!(
+            "The edit or retry takes effect when nodeop/{name} has finished the rollback of its \
+             current node, and is deleted."
+        )
+    };
     let status = waiting(upgrade, status, Reason::Replaced, &message, now);
     let is_terminating = node_op.metadata.deletion_timestamp.is_some();
     Some(if is_terminating {
@@ -217,9 +231,8 @@ pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
     } else if is_running(node_op) {
         // Pausing or resuming the upgrade must also pause or resume the NodeOp.
         let spec = updated_rollback_spec(&upgrade.spec, node_op.spec.clone());
-        match Action::edit(node_op, &spec)
-            .or_else(|| can_stop(node_op).then(|| Action::stop(node_op)))
-        {
+        let must_stop = !may_finish && can_stop(node_op);
+        match Action::edit(node_op, &spec).or_else(|| must_stop.then(|| Action::stop(node_op))) {
             Some(action) => act(observed, status, action, now),
             None => Plan::report(status),
         }

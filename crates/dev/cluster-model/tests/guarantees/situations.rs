@@ -288,6 +288,7 @@ mod rollback {
             .map(|step| format!("{BROKEN}/Rollback{step}+0:ChangeImage"));
         for ending in play_all(&names) {
             assert_eq!(state(&ending, "w1"), ("v3", 0, false));
+            assert_eq!(ending.machines["w1"].reboots, 3);
             assert_eq!(ending.status["phase"], "Completed");
         }
     }

@@ -297,11 +297,30 @@ fn held_edit_does_not_stop_rollback() {
     assert!(fixture.message().contains("waits for a retry"));
 }
 
+// The new image may wait a week for its window, and would make the bad image the previous one.
 #[test]
-fn new_image_waits_for_reboot_of_rollback() {
+fn new_image_waits_for_whole_rollback() {
+    let mut fixture = started(SPEC);
+    fixture.edit("image: fixed\nrollbackOnFailure: true");
+    for step in ["Preflight", "Draining", "AwaitingReboot", "Verifying"] {
+        let entry = format!("b: {{phase: Running, step: {step}}}");
+        assert_eq!(fixture.report_rollback(RUNNING, &entry), "", "{step}");
+        assert_eq!(fixture.state(), ["Replaced", "Reconciling"]);
+    }
+    assert_eq!(
+        fixture.report_rollback(COMPLETED, "b: {phase: Completed}"),
+        "delete rollback, delete, create"
+    );
+    let status = fixture.status();
+    assert_eq!(status.rollback, None);
+    assert_eq!(status.history[0].rolled_back_nodes, ["b"]);
+}
+
+#[test]
+fn stopped_rollback_finishes_its_reboot() {
     let mut fixture = started(SPEC);
     fixture.report_rollback(RUNNING, "b: {phase: Running, step: AwaitingReboot}");
-    fixture.edit("image: fixed\nrollbackOnFailure: true");
+    fixture.edit("image: fixed");
     assert_eq!(fixture.reconcile(), "");
     assert_eq!(fixture.state(), ["Replaced", "Reconciling"]);
     let verifying = "b: {phase: Running, step: Verifying}";
