@@ -68,9 +68,20 @@ pub(super) fn status(
     end: Finished,
     now: Timestamp,
 ) -> NodeOpUpgradeStatus {
-    let (phase, condition) = match end.result {
-        OperationResult::Completed => (UpgradePhase::Completed, types::COMPLETE),
-        OperationResult::Failed => (UpgradePhase::Failed, types::FAILED),
+    let (phase, condition, message) = match end.result {
+        OperationResult::Completed => (
+            UpgradePhase::Completed,
+            types::COMPLETE,
+            "The upgrade had finished before it was restored. The results of its nodes are lost. \
+             To check the nodes again, retry the upgrade.",
+        ),
+        OperationResult::Failed => (
+            UpgradePhase::Failed,
+            types::FAILED,
+            "The upgrade had failed before it was restored. The results of its nodes are lost. A \
+             retry installs the same image again, even on nodes that were rolled back. If the \
+             image was the cause, set spec.image to a working image.",
+        ),
     };
     let restored = NodeOpUpgradeStatus {
         phase: Some(phase),
@@ -81,8 +92,6 @@ pub(super) fn status(
         }),
         ..NodeOpUpgradeStatus::default()
     };
-    let message = "The upgrade had finished before it was restored. The results of its nodes are \
-                   lost. To check the nodes again, retry the upgrade.";
     let reason = Reason::Restored;
     status::set(restored, upgrade, Some(condition), reason, message, now)
 }

@@ -284,9 +284,19 @@ fn finished(
             (Reason::RolledBack, rest.trim_start().to_owned())
         }
         Some((name, node)) => {
-            let what = match node.phase {
-                RollbackPhase::Failed => format!("The rollback of {name} has failed too."),
-                _ => format!("The node {name} was not rolled back."),
+            // The advice of the NodeOp, such as to raise a timeout, starts no second rollback.
+            let (what, next_step) = match node.phase {
+                RollbackPhase::Failed => (
+                    format!("The rollback of {name} has failed too."),
+                    format!(
+                        " The rollback is not repeated. Run `kubectl kairos rollback {name}` \
+                         unless you already have, and set spec.image to a working image."
+                    ),
+                ),
+                _ => (
+                    format!("The node {name} was not rolled back."),
+                    String::new(),
+                ),
             };
             let fallback = status
                 .node_statuses
@@ -294,7 +304,10 @@ fn finished(
                 .map(|entry| describe_fallback(name, entry))
                 .unwrap_or_default();
             let why = node.message.as_deref().unwrap_or_default();
-            (Reason::RollbackFailed, format!("{what} {why}{fallback}"))
+            (
+                Reason::RollbackFailed,
+                format!("{what} {why}{fallback}{next_step}"),
+            )
         }
     };
     let message = format!("{cause}{rolled_back} {rest}");

@@ -214,7 +214,11 @@ fn failed_rollback_is_not_repeated() {
     let entry = "b: {phase: Failed, reason: DrainTimedOut, message: A PDB blocks the drain.}";
     assert_eq!(fixture.report_rollback(FAILED, entry), "");
     assert_eq!(fixture.state(), ["RollbackFailed", "Stalled"]);
-    for cause in ["DaemonSet csi", "A PDB blocks the drain."] {
+    for cause in [
+        "DaemonSet csi",
+        "A PDB blocks the drain.",
+        "kairos rollback b",
+    ] {
         assert!(fixture.message().contains(cause), "{}", fixture.message());
     }
     fixture.rollback_op = None;
