@@ -167,7 +167,10 @@ async fn ensure_no_other_reboots(connection: &Connection) -> anyhow::Result<()> 
     let watch = connection
         .in_namespace(node_op.namespace())
         .command(&format!("kubectl kairos status {other} --watch"));
-    bail!("{other} is rebooting nodes. Nothing was created. To watch it, run {watch}.")
+    bail!(
+        "{other} is rebooting nodes, or may start to at any moment. Nothing was created. Wait for \
+         it, or pause it. To watch it, run {watch}."
+    )
 }
 
 /// Runs the command on the nodes.

@@ -1,9 +1,11 @@
 //! Which commands take a node down, and when and where `run --reboot` may reboot. Pure.
 
 use api_types::conditions::{Reason, types};
+use api_types::names::ANNOTATION_PENDING_VERIFICATION;
 use api_types::next_boot::NextBoot;
 use api_types::nodeop::NodePhase;
 use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt as _;
 use operator_runtime::conditions;
 
 use crate::state::inventory::other_boot_state;
@@ -144,6 +146,17 @@ pub(super) fn risk(node: &Node) -> Option<String> {
     if let Some(next_boot) = NextBoot::from_node(node) {
         return Some(next_boot.to_string());
     }
+    // A plain reboot verifies nothing, and its uncordon would cancel the node's fallback.
+    if node
+        .annotations()
+        .contains_key(ANNOTATION_PENDING_VERIFICATION)
+    {
+        return Some(
+            "has an image that the upgrade has not verified. Wait for the upgrade or for the \
+             node's fallback, or roll the node back"
+                .to_owned(),
+        );
+    }
     let state = other_boot_state(node).filter(|state| ["passive", "recovery"].contains(state))?;
     Some(format!(
         "runs its {state} system, and may boot an image that has failed. Upgrade it to a working \
@@ -156,7 +169,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::{at, node, operation};
+    use crate::testing::{at, cluster_node, node, operation};
 
     #[test]
     fn detects_reboots_but_not_mentions() {
@@ -210,6 +223,15 @@ mod tests {
         ] {
             assert_eq!(outage(&["sh", "-c", script]), expected, "{script}");
         }
+    }
+
+    #[test]
+    fn unverified_node_is_not_rebooted() {
+        let (_, mut node) = cluster_node("a", "v4.1.2");
+        assert_eq!(risk(&node), None);
+        node.annotations_mut()
+            .insert(ANNOTATION_PENDING_VERIFICATION.to_owned(), "{}".to_owned());
+        assert!(risk(&node).unwrap().contains("has not verified"));
     }
 
     #[test]
