@@ -124,7 +124,17 @@ async fn only(
         Err(error) if error.is::<Inaccessible>() => Vec::new(),
         listed => listed?,
     };
-    node_ops.retain(|node_op| subject.matches(node_op) && !belongs_to_upgrade(node_op));
+    node_ops.retain(|node_op| !belongs_to_upgrade(node_op));
+    // A repeated `pause` must not move on to the finished upgrade, and so stop its next release.
+    let is_any_running = node_ops.iter().any(|node_op| subject.matches(node_op))
+        || upgrades.iter().any(|upgrade| {
+            parse(Kind::Upgrade, upgrade.clone()).is_none_or(|upgrade| !upgrade.is_finished())
+        });
+    let wanted = match subject {
+        Subject::Running if !is_any_running => Subject::Paused,
+        subject => subject,
+    };
+    node_ops.retain(|node_op| wanted.matches(node_op));
     if !node_ops.is_empty() {
         upgrades.retain(|upgrade| {
             parse(Kind::Upgrade, upgrade.clone()).is_none_or(|upgrade| subject.matches(&upgrade))
@@ -237,6 +247,7 @@ mod tests {
                 "Paused",
                 Ok("nodeopupgrade/kairos"),
             ),
+            (Subject::Running, "Completed", "Paused", Ok("nodeop/reboot")),
             (Subject::Running, "Pending", "Running", Err(both)),
             (
                 Subject::Paused,
