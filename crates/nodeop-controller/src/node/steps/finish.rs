@@ -6,7 +6,8 @@ use api_types::agent::StepResult;
 use api_types::nodeop::{
     CordonOwner, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
 };
-use api_types::nodeopupgrade::installs_image;
+use api_types::nodeopupgrade::{installs_image, upgrade_name};
+use api_types::rollback::is_rollback;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -67,8 +68,13 @@ pub(super) async fn finish(
         let capacity = capacity(pass, name, state);
         let may_be_uncordoned =
             entry.step == Some(NodeStep::Verifying) && entry.claim_time.is_some() && spec.cordons();
+        let is_automatic_rollback = is_rollback(spec) && upgrade_name(pass.node_op).is_some();
         let cordon = match cordon_after_failure(spec, entry.step, state, (*reason).into(), capacity)
         {
+            // The next attempt of the upgrade deletes its rollback, and would lose that cordon.
+            Cordon::TakeOver if is_automatic_rollback && node.is_some_and(is_cordoned) => {
+                Cordon::Keep
+            }
             Cordon::TakeOver if may_be_uncordoned => Cordon::Restore,
             cordon => cordon,
         };

@@ -68,3 +68,19 @@ async fn sweep_keeps_late_cordon_only_on_failed_node() {
         assert_eq!(world.claim_and_cordon("a"), (false, stays_cordoned));
     }
 }
+
+/// A new image deletes the rollback of an upgrade, and the sweep would then remove its cordon.
+#[tokio::test(start_paused = true)]
+async fn failed_rollback_leaves_cordon_with_upgrade() {
+    use api_types::agent::Step;
+    use api_types::rollback::RollbackScope;
+    let command = RollbackScope::AnyImage.command(Step::Apply);
+    let mut world = upgrade(json!({"command": command}), &["a", "b"]);
+    let failed_attempt = "shop/attempt@uid-0";
+    world.patch(&node_path("a"), cordoned_by(failed_attempt));
+    world.reach("a", NodeStep::Running).await;
+    world.end_jobs("Failed");
+    settle(&mut world).await;
+    assert_eq!(world.entry("a").phase, NodePhase::Failed);
+    assert_eq!(mark(&world, "a", ANNOTATION_CORDONED_BY), failed_attempt);
+}
