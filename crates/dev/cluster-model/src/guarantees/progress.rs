@@ -84,6 +84,8 @@ impl World {
             self.is_watchdog_running(name)
                 || matches!(machine.power, Power::Rebooting { .. })
                 || self.now < machine.booted_at + SWEEP_INTERVAL
+                // The sweep notices a fallback only after the node's claim has ended.
+                || (machine.runs_passive && self.has_pending_verification(name))
         });
         if may_fall_back && self.scenario.operation.arms_watchdog() && self.now <= MAX_DURATION {
             self.history.last_busy = self.now;

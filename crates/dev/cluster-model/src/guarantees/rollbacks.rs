@@ -43,7 +43,19 @@ impl World {
     /// Checks that a rollback disrupts only a node that has failed, and only if the user asks.
     pub(super) fn check_rollback_action(&mut self, action: Action, operation: &str, node: &str) {
         let request = self.history.request(operation);
-        let result = request.nodes.get(node).and_then(|attempt| attempt.result);
+        let runs_failed_image = self.history.nodes[node]
+            .failed_images
+            .contains(&self.machines[node].booted.image);
+        // A retry runs no command on a node that has the image, and only verifies it again.
+        let has_failed_after_command = request.nodes.get(node).is_some_and(|attempt| match attempt
+            .result
+        {
+            Some(NodeResult::FailedAfterCommand { .. }) => true,
+            Some(NodeResult::FailedBeforeCommand { .. }) => {
+                attempt.needs_verification || runs_failed_image
+            }
+            Some(NodeResult::Succeeded { .. }) | None => false,
+        });
         let created_at = self.history.operations[operation].created_at;
         let is_requested = request
             .specs_since(created_at.saturating_sub(60))
@@ -51,7 +63,7 @@ impl World {
         if !is_requested {
             self.violate("G12 unrequested-rollback", format!("{node} is disrupted"));
         }
-        if !matches!(result, Some(NodeResult::FailedAfterCommand { .. })) {
+        if !has_failed_after_command {
             let explanation = format!("{node} has not failed after its command");
             self.violate("G12 rollback-of-other-node", explanation);
         }

@@ -293,6 +293,13 @@ mod rollback {
         }
     }
 
+    // The retry only verifies the node again, and its Pod is still broken.
+    #[test]
+    fn failed_retry_is_rolled_back() {
+        let ending = play(&format!("{BROKEN}/RollbackPreflight+0:Retry"));
+        assert_rolled_back(&ending, "w1");
+    }
+
     #[test]
     fn deletion_during_rollback_leaves_no_cordon() {
         let names = ["Preflight", "Draining", "Running", "Rebooting"]
