@@ -155,11 +155,8 @@ impl Wait {
 
     /// Returns `true` if these missing replicas can change the action. The counts include only such
     /// workloads, because each one takes a request for its owner.
-    pub(super) fn matters(&self, missing: &MissingReplicas) -> bool {
-        missing.is_unready_on_upgraded_node()
-            || missing.is_down_without_node()
-            || (missing.lacks_scheduled_pod()
-                && (self.state.phase == Phase::Scheduling || self.state.last_ready_time.is_some()))
+    pub(super) fn matters(missing: &MissingReplicas) -> bool {
+        missing.is_unready_on_upgraded_node() || missing.lacks_scheduled_pod()
     }
 
     /// Returns the next state and the action for these counts.
@@ -207,8 +204,8 @@ impl Wait {
             }
             (_, DrainState::HeldUp) => {
                 self.enter(Phase::Watching, now, Some(MIN_INTERVAL));
-                let mut missing = counts.missing_replicas.iter();
-                if !missing.any(MissingReplicas::is_unready_on_upgraded_node) {
+                // A Pod that has no node yet may still start on an upgraded one.
+                if counts.missing_replicas.is_empty() {
                     self.state.last_ready_time = Some(Time(now));
                 }
             }

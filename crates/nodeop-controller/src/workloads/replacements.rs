@@ -75,7 +75,7 @@ pub(crate) async fn advance(
         store(pass, node, entry, wait);
         return Ok(Outcome::Proceed);
     }
-    let counts = count(pass, node, &record, &wait).await?;
+    let counts = count(pass, node, &record).await?;
     let (wait, action) = wait.next(&counts, &situation);
     store(pass, node, entry, wait);
     Ok(match action {
@@ -105,7 +105,7 @@ pub(crate) async fn poll(
         return Ok(None);
     }
     let awaited = record.only_named(wait.state.waiting_for.as_deref());
-    let counts = count(pass, node, &awaited, &wait).await?;
+    let counts = count(pass, node, &awaited).await?;
     let (next, action) = wait.clone().next(&counts, &situation);
     let message = match action {
         _ if next.state.phase != wait.state.phase => return Ok(None),
@@ -154,10 +154,8 @@ async fn count(
     pass: &ReconcileContext<'_>,
     node: &Node,
     record: &RecordedWorkloads,
-    wait: &Wait,
 ) -> Result<WorkloadCounts> {
-    let matters = |missing: &MissingReplicas| wait.matters(missing);
-    read::count_workloads(pass, node, record, &Runs::default(), matters).await
+    read::count_workloads(pass, node, record, &Runs::default(), Wait::matters).await
 }
 
 fn scheduling_message(workload: &Workload) -> String {

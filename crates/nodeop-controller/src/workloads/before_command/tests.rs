@@ -59,7 +59,7 @@ impl Timeline {
             now: at(second),
         };
         self.wait = self.wait.clone().resume(&situation);
-        let counts = counts(missing_replicas, |missing| self.wait.matters(missing));
+        let counts = counts(missing_replicas, Wait::matters);
         let mut action = Action::Proceed;
         if self.wait.needs_counts(situation.now) {
             (self.wait, action) = self.wait.clone().next(&counts, &situation);
