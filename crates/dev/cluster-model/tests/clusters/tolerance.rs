@@ -11,12 +11,12 @@ pub(crate) struct Rate {
     seeds: u32,
 }
 
-/// Measured with `MODEL_SEED=77000000 MODEL_CLUSTERS=1000`, before the drain had two waves. A run
-/// with new seeds prints its own numbers. Update these only from such a run, after reading its
-/// findings, and never to make a run pass.
+/// Measured with `MODEL_SEED=115000000 MODEL_CLUSTERS=2000`. A run with new seeds prints its own
+/// numbers. Update these only from such a run, after reading its findings, and never to make a run
+/// pass.
 pub(crate) const MEASURED: Rate = Rate {
-    affected: 11,
-    seeds: 1000,
+    affected: 6,
+    seeds: 2000,
 };
 
 /// The share of runs that may fail by chance. It is small because the rate itself is only an
