@@ -46,16 +46,15 @@ impl World {
         let runs_failed_image = self.history.nodes[node]
             .failed_images
             .contains(&self.machines[node].booted.image);
-        // A retry runs no command on a node that has the image, and only verifies it again.
-        let has_failed_after_command = request.nodes.get(node).is_some_and(|attempt| match attempt
-            .result
-        {
+        let attempt = request.nodes.get(node);
+        let has_failed_after_command = match attempt.and_then(|attempt| attempt.result) {
             Some(NodeResult::FailedAfterCommand { .. }) => true,
+            // A retry runs no command on a node that has the image, and only verifies it again.
             Some(NodeResult::FailedBeforeCommand { .. }) => {
-                attempt.needs_verification || runs_failed_image
+                runs_failed_image || attempt.is_some_and(|attempt| attempt.needs_verification)
             }
             Some(NodeResult::Succeeded { .. }) | None => false,
-        });
+        };
         let created_at = self.history.operations[operation].created_at;
         let is_requested = request
             .specs_since(created_at.saturating_sub(60))
