@@ -2,7 +2,7 @@ apiVersion: operator.kairos.io/v1alpha1
 kind: NodeOp
 metadata: {name: patch-and-reboot, namespace: default}
 spec:
-  command: ["sh", "-c", "echo patched > /host/usr/local/patched"]  # /usr/local survives a reboot, /var does not
+  command: ["sh", "-c", "echo patched > /host/usr/local/patched"]  # /usr/local survives a reboot
   concurrency: 1
   stopOnFailure: true
   drainOptions: {enabled: true, timeoutSeconds: 600}  # evicts Pods within their PodDisruptionBudgets
