@@ -56,10 +56,8 @@ const SSH: &str = "#!/bin/sh\nexec cat \"$KUBECONFIG\"\n";
 /// says what it would copy.
 const SKOPEO: &str = r#"#!/bin/sh
 test "$1" = copy || exit 1
-case "$2" in
-oci-archive:*) test -f "${2#oci-archive:}" || exit 1 ;;
---all) shift ;;
-esac
+[ "$2" != --all ] || shift
+case "$2" in oci-archive:*) test -f "${2#oci-archive:}" || exit 1 ;; esac
 echo "copied to ${3#docker://}"
 "#;
 
@@ -82,6 +80,15 @@ case "$*" in
 *) grep -q '^FROM ' Dockerfile ;;
 esac
 "#;
+
+/// The images that `cargo xtask image` builds.
+const IMAGES: [&str; 5] = [
+    "artifact-controller",
+    "kubectl-kairos",
+    "node-labeller",
+    "nodeop-controller",
+    "upgrade-controller",
+];
 
 /// Commands that would modify the machine that runs the test.
 const FORBIDDEN: [&str; 9] = [
@@ -119,7 +126,11 @@ impl Shell {
         .unwrap();
         fs::write(here.join("cloud-config.yaml"), "#cloud-config\n").unwrap();
         // Where `cargo xtask image` writes.
-        fs::create_dir_all(here.join("target/images")).unwrap();
+        let images = here.join("target/images");
+        fs::create_dir_all(&images).unwrap();
+        for name in IMAGES {
+            fs::write(images.join(format!("{name}.tar")), "").unwrap();
+        }
         let bin = here.join("commands");
         fs::create_dir(&bin).unwrap();
         for (name, text) in [

@@ -18,7 +18,11 @@ fn air_gap_command_prints_every_image() {
     let printed = printed();
     let registry = format!("--set=image.registry={REGISTRY}");
     // With watched namespaces, the chart also writes the image of the node agent.
-    let rendered = render(&[&registry, "--set-json=watchNamespaces=[\"default\"]"]);
+    let rendered = render(&[
+        &registry,
+        "--set-string=image.tag=TAG",
+        "--set-json=watchNamespaces=[\"default\"]",
+    ]);
     let mut used = BTreeSet::new();
     for deployment in documents(&rendered) {
         if deployment["kind"] == "Deployment" {
