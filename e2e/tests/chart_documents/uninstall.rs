@@ -1,4 +1,4 @@
-//! Follows docs/uninstall.md after an operation has failed.
+//! Follows docs/uninstall.md.
 
 use api_types::nodeop::Phase;
 use e2e::wait::eventually;
@@ -65,4 +65,26 @@ async fn uninstalling_leaves_no_cordon_of_operator() {
         let remains = node.labels().contains_key(&key) || node.annotations().contains_key(&key);
         assert!(!remains, "{key}");
     }
+}
+
+/// Argo CD applies the rendered chart, so there is no release that Helm could uninstall.
+#[tokio::test]
+async fn rendered_chart_is_removed_except_for_crds() {
+    const INSTALLED: &str = "kubectl get deployments,serviceaccounts,clusterroles,clusterrolebindings \
+        --all-namespaces --selector app.kubernetes.io/part-of=kairos-operator -o name";
+    let fixture = Fixture::new().await;
+    let shell = Shell::new(&fixture);
+    let apply =
+        "kubectl create namespace kairos-operator --dry-run=client -o yaml | kubectl apply -f -
+        helm template kairos-operator charts/kairos-operator --namespace kairos-operator |
+        kubectl apply --server-side -f -";
+    shell.run("setup", apply).await;
+    let installed = shell.run("check", INSTALLED).await;
+    assert!(installed.contains("deployment.apps/nodeop-controller"));
+
+    shell.run(PAGE, &commands_with(PAGE, "helm template")).await;
+
+    assert_eq!(shell.run("check", INSTALLED).await.trim(), "");
+    let crd = "kubectl get crd osartifacts.build.kairos.io";
+    shell.run("check", crd).await;
 }
