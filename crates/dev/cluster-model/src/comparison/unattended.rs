@@ -7,9 +7,10 @@ use serde_json::json;
 
 use super::bad_image::DefectKind;
 use super::cluster::{Cluster, Defect};
+use super::known_limit::KnownLimitation;
 use super::upgrade::End;
 use crate::run::{Controllers, run_until};
-use crate::scenario::{MAIN, OLD_IMAGE};
+use crate::scenario::{MAIN, NAMESPACE, OLD_IMAGE};
 use crate::script::FIRST_OPERATION;
 use crate::state::history::{entries, has_failed};
 use crate::store::{Kind, items, text};
@@ -60,12 +61,23 @@ pub struct Morning {
     pub stranded: Vec<String>,
     /// Whether there are such nodes, and a PDB forbids the eviction of a Pod on each of them.
     pub is_held_by_pdb: bool,
+    /// Whether there are such nodes, and a broken admission webhook rejects the operator's Pods.
+    pub is_held_by_webhook: bool,
     /// The highest number of reboots of any machine.
     pub max_reboots: u32,
     /// The classes of all violated guarantees. An upgrade that never finishes is one too.
     pub violations: Vec<String>,
     /// What happened, each line with its time in seconds.
     pub story: Vec<(u64, String)>,
+}
+
+impl Cluster {
+    /// Returns this cluster with the upgrade's namespace exempt from its admission webhooks, as
+    /// docs/guarantees.md advises.
+    #[must_use]
+    pub fn with_exempt_namespace(&self) -> Self {
+        self.with_remedy(KnownLimitation::BrokenWebhook)
+    }
 }
 
 /// Runs one upgrade, and then lets the cluster come to rest.
@@ -137,6 +149,7 @@ pub fn unattended(
         }),
         is_held_by_pdb: !stranded.is_empty()
             && stranded.iter().all(|node| world.pdb_forbids_drain(node)),
+        is_held_by_webhook: !stranded.is_empty() && world.is_webhook_down(NAMESPACE),
         stranded,
         max_reboots: world
             .machines

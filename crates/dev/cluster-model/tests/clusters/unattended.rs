@@ -76,8 +76,22 @@ fn figures(nights: &[Night]) -> String {
     row("leave it there because of a PDB", &|morning| {
         morning.is_held_by_pdb
     });
+    row("leave it there because of a webhook", &|morning| {
+        morning.is_held_by_webhook
+    });
     row("break a check", &|morning| !morning.violations.is_empty());
     text
+}
+
+/// Returns `true` if a broken webhook has rejected the rollback, and the documented remedy works.
+fn is_known_limit(night: &Night, rollback: Rollback) -> bool {
+    // The watchdog needs no Pod, so a webhook does not excuse a node that failed its verification.
+    if night.release != Release::CutsOffApi || !night.morning.is_held_by_webhook {
+        return false;
+    }
+    let cluster = Cluster::generate(night.seed).with_exempt_namespace();
+    let morning = unattended(&cluster, night.release, rollback, controllers);
+    morning.violations.is_empty() && (morning.stranded.is_empty() || morning.is_held_by_pdb)
 }
 
 /// Returns `true` if the night breaks a promise that holds for every cluster.
@@ -91,8 +105,30 @@ fn is_broken(night: &Night, rollback: Rollback) -> bool {
         Release::CutsOffApi => rollback == Rollback::OnFailure && !morning.is_held_by_pdb,
     };
     !morning.violations.is_empty()
-        || (must_return && !morning.stranded.is_empty())
+        || (must_return && !morning.stranded.is_empty() && !is_known_limit(night, rollback))
         || (night.release == Release::Good && morning.has_completed && morning.max_reboots > 1)
+}
+
+/// The node passes its verification, so its watchdog ends. The image then breaks the only replica
+/// of a webhook, which rejects the Pods of the rollback.
+#[test]
+fn exempt_namespace_lets_rollback_pass_broken_webhook() {
+    let cluster = Cluster::generate(114_100_043);
+    let run = |cluster: &Cluster| {
+        unattended(
+            cluster,
+            Release::CutsOffApi,
+            Rollback::OnFailure,
+            controllers,
+        )
+    };
+    assert!(run(&cluster).is_held_by_webhook);
+
+    let exempt = cluster.with_exempt_namespace();
+    let morning = run(&exempt);
+    assert!(!morning.has_completed);
+    assert_eq!(morning.stranded, [""; 0]);
+    assert_eq!(morning.violations, [""; 0]);
 }
 
 #[test]
