@@ -132,6 +132,14 @@ impl TestFile<'_> {
     pub(crate) fn is_on_request(self) -> bool {
         ON_REQUEST.contains(&self.name) || self.suite == Suite::Vm
     }
+
+    /// Returns `true` if the file runs so long that it pays to optimize the controllers for it.
+    ///
+    /// `isolation` instantiates the generic code of all four controllers. Optimizing that takes
+    /// three times as long as running it unoptimized.
+    pub(crate) fn is_optimized(self) -> bool {
+        self.suite == Suite::Model && self.name != "isolation"
+    }
 }
 
 /// Returns the test files of these suites, those of the cheapest suite first. If `only` names any

@@ -54,8 +54,8 @@ pub(super) fn build(
     compile("compiling the tests", cargo)
 }
 
-/// Like [`build`], for files of the suite `model`. Optimizing the controllers takes minutes, but
-/// makes the model several times faster.
+/// Like [`build`], for [the long tests of the model](TestFile::is_optimized).
+/// Optimizing the controllers takes minutes, but makes the model several times faster.
 pub(super) fn build_model(
     workspace: &Workspace,
     files: &[TestFile],

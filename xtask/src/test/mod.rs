@@ -266,7 +266,8 @@ fn build_and_run_unit(
     report: &mut Report,
 ) -> anyhow::Result<Option<Vec<Binary>>> {
     let start = Instant::now();
-    let files = plan.select(|suite| suite != Suite::Model);
+    let (model, files): (Vec<TestFile>, Vec<TestFile>) =
+        plan.files.iter().partition(|file| file.is_optimized());
     let Some(mut binaries) = binaries::build(workspace, &files)? else {
         report.add_check("build", false, start.elapsed());
         return Ok(None);
@@ -275,7 +276,6 @@ fn build_and_run_unit(
         report_and_continue(agent::build(workspace));
     }
 
-    let model = plan.select(|suite| suite == Suite::Model);
     let run_unit = || {
         let unit = plan.select(|suite| suite == Suite::Unit);
         report.tests = runner::run_files(workspace, plan, &unit, &binaries)?;
