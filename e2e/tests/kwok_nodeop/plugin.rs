@@ -419,6 +419,8 @@ async fn logs_come_from_own_pods() {
                 .then_some(())
         })
         .await;
+    // The plugin reads only the Jobs that the status names.
+    world.step("op", &nodes[0], NodeStep::Running).await;
     // Simulated nodes have no logs, so the plugin names each Pod whose log it has tried to read.
     let output = kairos(&world, &["logs", "op"]).await;
     assert!(output.stderr.contains("the log of Pod op-"), "{output:?}");
