@@ -18,8 +18,8 @@ use crate::{
 };
 
 /// Kills a test file that hangs. Its output then names the test, which has been running for over 60
-/// seconds. The longest file takes 20 minutes on a busy machine.
-const TIMEOUT: [&str; 3] = ["timeout", "--foreground", "40m"];
+/// seconds. The longest file takes 37 minutes if one of two cores is busy.
+const TIMEOUT: [&str; 3] = ["timeout", "--foreground", "60m"];
 
 /// What to run, and how.
 pub(super) struct Plan<'a> {
