@@ -70,8 +70,9 @@ async fn uninstalling_leaves_no_cordon_of_operator() {
 /// Argo CD applies the rendered chart, so there is no release that Helm could uninstall.
 #[tokio::test]
 async fn rendered_chart_is_removed_except_for_crds() {
-    const INSTALLED: &str = "kubectl get deployments,serviceaccounts,clusterroles,clusterrolebindings \
-        --all-namespaces --selector app.kubernetes.io/part-of=kairos-operator -o name";
+    const INSTALLED: &str = "kubectl get --all-namespaces \
+        deployments,serviceaccounts,clusterroles,clusterrolebindings \
+        --selector app.kubernetes.io/part-of=kairos-operator -o name";
     let fixture = Fixture::new().await;
     let shell = Shell::new(&fixture);
     let apply =
