@@ -76,22 +76,41 @@ echo "${0##*/} $1" >> "$CALLS"
 while [ "$1" != --prefix ]; do shift; done
 mkdir -p "$2/bin" && cp /bin/true "$2/bin/cargo-deny"
 "#;
-/// Stands in for a cargo that installs that client as rattler.
+/// Stands in for a cargo that installs that client as rattler, whose build needs cmake and make.
 const INSTALLING_CARGO: &str = r#"#!/bin/sh
-PATH=$REAL_PATH
-[ "$1" != metadata ] || exec "$REAL_CARGO" "$@"
+[ "$1" != metadata ] || PATH=$REAL_PATH exec "$REAL_CARGO" "$@"
 echo "cargo $1 $2" >> "$CALLS"
+command -v cmake && command -v make || exit
+PATH=$REAL_PATH
 while [ "$1" != --root ]; do shift; done
 mkdir -p "$2/bin" && cp "${0%/*}/client" "$2/bin/rattler"
 "#;
+/// Stands in for an apt-get that downloads an empty archive for each package.
+const APT_GET: &str = r#"#!/bin/sh
+for argument; do
+    case $argument in
+    --option=Dir::Cache::archives=*) cd "${argument##*=}" ;;
+    -* | update | install) ;;
+    *) : > "$argument.deb" ;;
+    esac
+done
+"#;
+/// Stands in for `dpkg-deb --extract`. Each package has one binary with its own name.
+const DPKG_DEB: &str = r#"#!/bin/sh
+PATH=$REAL_PATH
+mkdir -p "$3/usr/bin" && cp /bin/true "$3/usr/bin/$(basename "$2" .deb)"
+"#;
 
-/// Lets `cargo xtask deny` download its tool twice, on a machine where the conda client has this
-/// file name. Returns the commands that it has started.
-fn download_twice(client: &str) -> String {
+/// Lets `cargo xtask deny` download its tool twice, on a machine with these further scripts.
+/// Returns the commands that it has started, or its error message.
+fn download_twice(scripts: &[(&str, &str)]) -> Result<String, String> {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
     write_script(&here.join("cargo"), INSTALLING_CARGO);
-    write_script(&here.join(client), CONDA_CLIENT);
+    write_script(&here.join("client"), CONDA_CLIENT);
+    for (name, text) in scripts {
+        write_script(&here.join(name), text);
+    }
     for _ in 0..2 {
         let output = xtask(here)
             .arg("deny")
@@ -99,24 +118,37 @@ fn download_twice(client: &str) -> String {
             .env(assets::CACHE_VARIABLE, here.join("cache"))
             .output()
             .unwrap();
-        assert!(output.status.success(), "{output:?}");
+        if !output.status.success() {
+            return Err(String::from_utf8(output.stderr).unwrap());
+        }
         fs::remove_dir_all(here.join("cache/conda")).unwrap();
     }
-    fs::read_to_string(here.join("calls")).unwrap()
+    Ok(fs::read_to_string(here.join("calls")).unwrap())
 }
 
 #[test]
 fn rattler_is_built_once_without_conda() {
-    assert_eq!(
-        download_twice("client"),
-        "cargo install rattler-bin\nrattler create\nrattler create\n"
-    );
+    let with_cmake = [("cmake", ""), ("make", "")];
+    let with_apt = [("apt-get", APT_GET), ("dpkg-deb", DPKG_DEB)];
+    for scripts in [with_cmake, with_apt] {
+        assert_eq!(
+            download_twice(&scripts).unwrap(),
+            "cargo install rattler-bin\nrattler create\nrattler create\n"
+        );
+    }
+}
+
+/// The build itself would fail only after several minutes.
+#[test]
+fn missing_cmake_is_reported_without_apt() {
+    let error = download_twice(&[("make", "")]).unwrap_err();
+    assert!(error.contains("it needs cmake and make"), "{error}");
 }
 
 #[test]
 fn installed_conda_client_is_preferred() {
     assert_eq!(
-        download_twice("micromamba"),
+        download_twice(&[("micromamba", CONDA_CLIENT)]).unwrap(),
         "micromamba create\nmicromamba create\n"
     );
 }

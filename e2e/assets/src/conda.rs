@@ -8,7 +8,9 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
+use crate::apt::has_apt;
 use crate::cache::{cache_directory, find_cached, lock};
+use crate::debian;
 use crate::host::installed_binary;
 use crate::progress::with_progress;
 
@@ -98,12 +100,45 @@ fn rattler() -> anyhow::Result<PathBuf> {
         .arg(&target)
         .env("CARGO_PROFILE_DEV_DEBUG", "false");
     let what = "building rattler once, because micromamba, mamba and conda are not installed";
-    with_progress(what, || run(&mut cargo)).context(
+    with_progress(what, || {
+        provide_cmake(&mut cargo, &target.join("cmake"))?;
+        run(&mut cargo)
+    })
+    .context(
         "failed to build rattler; install micromamba instead, see https://mamba.readthedocs.io",
     )?;
     // The build directory is large, and is not needed again.
     fs::remove_dir_all(target).ok();
     Ok(binary)
+}
+
+/// Makes cmake and make available to `cargo`, because rattler builds the C library libsolv with
+/// them. If the machine lacks one of them, unpacks both into `directory`.
+fn provide_cmake(cargo: &mut Command, directory: &Path) -> anyhow::Result<()> {
+    if installed_binary("cmake").is_some() && installed_binary("make").is_some() {
+        return Ok(());
+    }
+    if !has_apt() {
+        bail!("it needs cmake and make");
+    }
+    // The path stays the same, because an interrupted build remembers where these tools are.
+    fs::remove_dir_all(directory).ok();
+    // cmake looks for the files of cmake-data next to itself.
+    let root = debian::unpack_with_dependencies(&["cmake", "cmake-data", "make"], directory)
+        .context("failed to download cmake and make")?;
+    let libraries = format!("lib/{}-linux-gnu", env::consts::ARCH);
+    let search_paths = [
+        ("PATH", vec![root.join("usr/bin")]),
+        (
+            "LD_LIBRARY_PATH",
+            vec![root.join("usr").join(&libraries), root.join(&libraries)],
+        ),
+    ];
+    for (variable, mut directories) in search_paths {
+        directories.extend(env::var_os(variable).iter().flat_map(env::split_paths));
+        cargo.env(variable, env::join_paths(directories)?);
+    }
+    Ok(())
 }
 
 /// Returns the path of a binary of conda-forge, such as `cargo-deny`. Downloads its package the

@@ -129,17 +129,53 @@ fn unpack(release: &str, package: &str, cache: &Path) -> anyhow::Result<()> {
         apt(&["update"]).with_context(failed)?;
         apt(&["download", package]).with_context(failed)?;
     }
-    let archive = fs::read_dir(work.path())
-        .with_context(failed)?
+    let unpacked = extract_archives(work.path()).with_context(failed)?;
+    fs::rename(&unpacked, cache.join(package)).with_context(failed)
+}
+
+/// Unpacks packages of the machine's own release, with those of their dependencies that are not
+/// installed. Needs no root, and writes only to the empty directory `work`. Returns the directory
+/// that contains their `usr`.
+pub(super) fn unpack_with_dependencies(packages: &[&str], work: &Path) -> anyhow::Result<PathBuf> {
+    let lists = work.join("lists");
+    fs::create_dir_all(lists.join("partial"))
+        .with_context(|| format!("failed to create {}", lists.display()))?;
+    let apt = || {
+        let mut apt = Command::new("apt-get");
+        apt.args(["--quiet", "--option=Acquire::Languages=none"])
+            // Only root may take the lock of dpkg, which a download does not need.
+            .arg("--option=Debug::NoLocking=true")
+            .arg(format!("--option=Dir::State::Lists={}", lists.display()))
+            .arg(format!("--option=Dir::Cache={}", work.display()))
+            .arg(format!("--option=Dir::Cache::archives={}", work.display()));
+        apt
+    };
+    run(apt().arg("update"))?;
+    run(apt()
+        .args(["install", "--download-only", "--reinstall"])
+        .args(["--yes", "--no-install-recommends"])
+        .args(packages))?;
+    extract_archives(work)
+}
+
+/// Extracts all packages that apt has downloaded to `work` into one directory there, and returns it.
+fn extract_archives(work: &Path) -> anyhow::Result<PathBuf> {
+    let archives: Vec<PathBuf> = fs::read_dir(work)
+        .with_context(|| format!("failed to read {}", work.display()))?
         .filter_map(Result::ok)
         .map(|entry| entry.path())
-        .find(|path| path.extension().is_some_and(|end| end == "deb"))
-        .with_context(|| format!("apt-get has left no archive of the package {package}"))?;
-    let unpacked = work.path().join("unpacked");
-    run(Command::new("dpkg-deb")
-        .arg("--extract")
-        .args([&archive, &unpacked]))?;
-    fs::rename(&unpacked, cache.join(package)).with_context(failed)
+        .filter(|path| path.extension().is_some_and(|end| end == "deb"))
+        .collect();
+    if archives.is_empty() {
+        bail!("apt-get has downloaded no archive");
+    }
+    let unpacked = work.join("unpacked");
+    for archive in &archives {
+        run(Command::new("dpkg-deb")
+            .arg("--extract")
+            .args([archive, &unpacked]))?;
+    }
+    Ok(unpacked)
 }
 
 fn run(command: &mut Command) -> anyhow::Result<()> {
