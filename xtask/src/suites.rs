@@ -51,10 +51,8 @@ const ON_REQUEST: [&str; 3] = ["api_recipes", "kairos_build", "kwok_bench"];
 pub(crate) const UNIT: &str = "unit";
 
 /// The files of the suite `unit` that start a binary which a minimal system lacks.
-pub(crate) const UNIT_REQUIREMENTS: [(&str, Requirement); 2] = [
-    ("process", ("kill", "procps")),
-    ("upgrade", ("mke2fs", "e2fsprogs")),
-];
+pub(crate) const UNIT_REQUIREMENTS: [(&str, Requirement); 1] =
+    [("upgrade", ("mke2fs", "e2fsprogs"))];
 
 /// Tests that need a real Kairos binary. They are opt-in, and run if `--kairos-tools` supplies it.
 pub(crate) struct OptIn {

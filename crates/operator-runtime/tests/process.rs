@@ -16,6 +16,7 @@ use operator_runtime::args::RuntimeArgs;
 use operator_runtime::metrics::{Labels, ObjectGauge, ObjectSeries};
 use operator_runtime::run::{Runtime, run};
 use prometheus_client::metrics::counter::Counter;
+use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
@@ -141,12 +142,8 @@ impl Controller {
         panic!("no line with \"{text}\" within {TIMEOUT:?} in\n{before}");
     }
 
-    fn signal(&self, name: &str) {
-        let status = Command::new("kill")
-            .args([name, &self.child.id().to_string()])
-            .status()
-            .unwrap();
-        assert!(status.success());
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     fn exit_code(&mut self) -> Option<i32> {
@@ -289,7 +286,7 @@ fn controller_leads_again_after_losing_lease() {
     let changes = "_leader_election_transitions_total{controller=\"sample-controller\"} 3\n";
     assert!(metrics.contains(changes), "{metrics:.5000}");
 
-    controller.signal("-TERM");
+    controller.signal(Signal::TERM);
     controller.line_with("the running work is finished");
     assert_eq!(controller.exit_code(), Some(0));
 }
@@ -303,7 +300,7 @@ fn controller_stops_while_api_server_is_down() {
         file.path().display()
     ));
     controller.line_with("failed to read lease");
-    controller.signal("-INT");
+    controller.signal(Signal::INT);
     assert_eq!(controller.exit_code(), Some(0));
 }
 
@@ -335,7 +332,7 @@ fn controller_runs_without_leader_election() {
         file.path().display()
     ));
     wait_until_ready(&admin_address(&controller.line_with("starting")));
-    controller.signal("-TERM");
+    controller.signal(Signal::TERM);
     controller.line_with("the running work is finished");
     assert_eq!(controller.exit_code(), Some(0));
 }
