@@ -10,7 +10,7 @@ use vt100::{Cell, Color, Parser, Screen};
 
 /// The size of the terminal, in characters.
 const COLUMNS: u16 = 96;
-const ROWS: u16 = 17;
+const ROWS: u16 = 22;
 /// The size of one character and of the margin, in pixels. GitHub shows a README 840 pixels wide.
 const CELL_WIDTH: f64 = 8.5;
 const CELL_HEIGHT: f64 = 19.0;
