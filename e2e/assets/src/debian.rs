@@ -158,7 +158,7 @@ pub(super) fn unpack_with_dependencies(packages: &[&str], work: &Path) -> anyhow
     extract_archives(work)
 }
 
-/// Extracts all packages that apt has downloaded to `work` into one directory there, and returns it.
+/// Extracts the packages that apt has downloaded to `work` into one directory, and returns it.
 fn extract_archives(work: &Path) -> anyhow::Result<PathBuf> {
     let archives: Vec<PathBuf> = fs::read_dir(work)
         .with_context(|| format!("failed to read {}", work.display()))?
