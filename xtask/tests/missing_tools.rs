@@ -78,17 +78,19 @@ mkdir -p "$2/bin" && cp /bin/true "$2/bin/cargo-deny"
 "#;
 /// Stands in for a cargo that installs that client as rattler, whose build needs cmake and make.
 const INSTALLING_CARGO: &str = r#"#!/bin/sh
-[ "$1" != metadata ] || PATH=$REAL_PATH exec "$REAL_CARGO" "$@"
+[ "$1" != metadata ] || { cd "$CHECKOUT" && PATH=$REAL_PATH exec "$REAL_CARGO" "$@"; }
 echo "cargo $1 $2" >> "$CALLS"
 command -v cmake && command -v make || exit
 PATH=$REAL_PATH
 while [ "$1" != --root ]; do shift; done
 mkdir -p "$2/bin" && cp "${0%/*}/client" "$2/bin/rattler"
 "#;
-/// Stands in for an apt-get that downloads an empty archive for each package.
+/// Stands in for an apt-get that downloads an empty archive for each package. The real one looks
+/// for relative paths in `/var`.
 const APT_GET: &str = r#"#!/bin/sh
 for argument; do
     case $argument in
+    --option=Dir::*=[!/]*) exit 100 ;;
     --option=Dir::Cache::archives=*) cd "${argument##*=}" ;;
     -* | update | install) ;;
     *) : > "$argument.deb" ;;
@@ -115,7 +117,9 @@ fn download_twice(scripts: &[(&str, &str)]) -> Result<String, String> {
         let output = xtask(here)
             .arg("deny")
             .env("CALLS", here.join("calls"))
-            .env(assets::CACHE_VARIABLE, here.join("cache"))
+            .env("CHECKOUT", env!("CARGO_MANIFEST_DIR"))
+            .current_dir(here)
+            .env(assets::CACHE_VARIABLE, "cache")
             .output()
             .unwrap();
         if !output.status.success() {

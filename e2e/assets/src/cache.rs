@@ -37,7 +37,8 @@ pub fn cache_directory() -> anyhow::Result<PathBuf> {
             directory.display()
         )
     })?;
-    Ok(directory)
+    // Commands such as apt do not resolve a relative path from the current directory.
+    std::path::absolute(directory).context("failed to read the current directory")
 }
 
 /// Returns the absolute path of `entry` in the first cache that has it.
