@@ -142,6 +142,28 @@ fn rattler_is_built_once_without_conda() {
     }
 }
 
+/// Such as a third-party source that no longer exists, or the installer's DVD.
+#[test]
+fn broken_apt_source_is_ignored() {
+    let apt_get = format!("{APT_GET}[ \"$argument\" != update ]");
+    download_twice(&[("apt-get", &apt_get), ("dpkg-deb", DPKG_DEB)]).unwrap();
+}
+
+/// Without a network, the update succeeds with warnings, and only they name the cause.
+#[test]
+fn failed_download_shows_warnings_of_update() {
+    let apt_get = r#"#!/bin/sh
+case $* in
+*update) echo "W: Temporary failure resolving 'deb.debian.org'" >&2 ;;
+*) echo "E: Unable to locate package cmake" >&2; exit 100 ;;
+esac
+"#;
+    let error = download_twice(&[("apt-get", apt_get), ("dpkg-deb", DPKG_DEB)]).unwrap_err();
+    for part in ["failure resolving", "Unable to locate", "install them"] {
+        assert!(error.contains(part), "{error}");
+    }
+}
+
 /// The build itself would fail only after several minutes.
 #[test]
 fn missing_cmake_is_reported_without_apt() {

@@ -125,7 +125,7 @@ fn provide_cmake(cargo: &mut Command, directory: &Path) -> anyhow::Result<()> {
     fs::remove_dir_all(directory).ok();
     // cmake looks for the files of cmake-data next to itself.
     let root = debian::unpack_with_dependencies(&["cmake", "cmake-data", "make"], directory)
-        .context("failed to download cmake and make")?;
+        .context("failed to download cmake and make; you can also install them yourself")?;
     let libraries = format!("lib/{}-linux-gnu", env::consts::ARCH);
     let search_paths = [
         ("PATH", vec![root.join("usr/bin")]),

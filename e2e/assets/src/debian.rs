@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use tempfile::TempDir;
 
 use crate::cache::{cache_directory, find_cached, lock};
@@ -150,11 +150,17 @@ pub(super) fn unpack_with_dependencies(packages: &[&str], work: &Path) -> anyhow
             .arg(format!("--option=Dir::Cache::archives={}", work.display()));
         apt
     };
-    run(apt().arg("update"))?;
+    // One broken source fails the update, although the others may have the packages. Without a
+    // network, it succeeds with warnings. So its output matters only if the download fails.
+    let update = apt()
+        .arg("update")
+        .output()
+        .context("failed to run apt-get")?;
     run(apt()
         .args(["install", "--download-only", "--reinstall"])
         .args(["--yes", "--no-install-recommends"])
-        .args(packages))?;
+        .args(packages))
+    .map_err(|error| anyhow!("{}{error:#}", String::from_utf8_lossy(&update.stderr)))?;
     extract_archives(work)
 }
 
