@@ -164,6 +164,15 @@ esac
     }
 }
 
+#[test]
+fn silent_conda_client_is_named() {
+    let error = download_twice(&[("micromamba", "#!/bin/sh\nexit 3\n")]).unwrap_err();
+    assert!(
+        error.contains("micromamba failed (exit status: 3)"),
+        "{error}"
+    );
+}
+
 /// The build itself would fail only after several minutes.
 #[test]
 fn missing_cmake_is_reported_without_apt() {

@@ -99,7 +99,7 @@ fn rattler() -> anyhow::Result<PathBuf> {
         .arg("--target-dir")
         .arg(&target)
         .env("CARGO_PROFILE_DEV_DEBUG", "false");
-    let what = "building rattler once, because micromamba, mamba and conda are not installed";
+    let what = "building rattler once, because no conda client is installed";
     with_progress(what, || {
         provide_cmake(&mut cargo, &target.join("cmake"))?;
         run(&mut cargo)
@@ -195,7 +195,12 @@ fn run(command: &mut Command) -> anyhow::Result<()> {
         .with_context(|| format!("failed to start {}", command.get_program().display()))?;
     if !output.status.success() {
         let messages = [output.stdout, output.stderr].concat();
-        bail!("{}", String::from_utf8_lossy(&messages).trim());
+        bail!(
+            "{} failed ({}): {}",
+            command.get_program().display(),
+            output.status,
+            String::from_utf8_lossy(&messages).trim()
+        );
     }
     Ok(())
 }
