@@ -138,6 +138,8 @@ fn provide_cmake(cargo: &mut Command, directory: &Path) -> anyhow::Result<()> {
         directories.extend(env::var_os(variable).iter().flat_map(env::split_paths));
         cargo.env(variable, env::join_paths(directories)?);
     }
+    // make otherwise calls itself by its unquoted path, which can contain a space.
+    cargo.env("MAKE", "make");
     Ok(())
 }
 
