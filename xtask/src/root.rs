@@ -24,8 +24,7 @@ use crate::output;
 const SUDO_CACHE: &str = "/var/cache/kairos-operator-e2e";
 /// Well below sudo's credential cache timeout, which is 5 or 15 minutes by default.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
-/// Inherited variables that processes under sudo need, in addition to `KAIROS_E2E_*`.
-const PRESERVED: [&str; 6] = [
+const PROXY_VARIABLES: [&str; 6] = [
     "HTTPS_PROXY",
     "HTTP_PROXY",
     "NO_PROXY",
@@ -193,10 +192,17 @@ fn refresh_sudo() -> bool {
     output.is_ok_and(|output| output.status.success())
 }
 
+/// Returns `true` if processes under sudo need this inherited variable.
+fn is_preserved(name: &str) -> bool {
+    name.starts_with("KAIROS_E2E_")
+        || PROXY_VARIABLES.contains(&name)
+        || assets::CONDA_CLIENT_VARIABLES.contains(&name)
+}
+
 fn sudo_prefix() -> anyhow::Result<Vec<String>> {
     let inherited: Vec<String> = env::vars_os()
         .filter_map(|(name, _)| name.into_string().ok())
-        .filter(|name| name.starts_with("KAIROS_E2E_") || PRESERVED.contains(&&**name))
+        .filter(|name| is_preserved(name))
         .collect();
     let mut prefix = vec!["sudo".to_owned(), "--non-interactive".to_owned()];
     if !inherited.is_empty() {
@@ -237,6 +243,13 @@ mod tests {
                 "{answer:?}"
             );
         }
+    }
+
+    /// Otherwise root would find no conda client, and run cargo to build one.
+    #[test]
+    fn sudo_keeps_conda_client() {
+        assert!(is_preserved("MAMBA_EXE") && is_preserved("CONDA_EXE"));
+        assert!(!is_preserved("CARGO_HOME"));
     }
 
     /// sudo resets the environment, so the variables have to be set afterwards.

@@ -17,6 +17,10 @@ use crate::progress::with_progress;
 /// The commands that install packages of conda-forge, in the order of their speed.
 const COMMANDS: [&str; 3] = ["micromamba", "mamba", "conda"];
 
+/// Environment variables with the path of a conda client. Its installer defines a shell function
+/// and one of these variables, and may leave `PATH` alone.
+pub const CONDA_CLIENT_VARIABLES: [&str; 2] = ["MAMBA_EXE", "CONDA_EXE"];
+
 /// The version of the crate `rattler-bin`, the command line of conda's own Rust libraries.
 const RATTLER_VERSION: &str = "0.5.14";
 
@@ -31,8 +35,7 @@ enum Client {
 impl Client {
     /// Prefers an installed client, because building rattler takes minutes.
     fn find_or_build() -> anyhow::Result<Self> {
-        // Their installers define a shell function and these variables, and may leave PATH alone.
-        let from_variables = ["MAMBA_EXE", "CONDA_EXE"]
+        let from_variables = CONDA_CLIENT_VARIABLES
             .into_iter()
             .filter_map(env::var_os)
             .map(PathBuf::from);

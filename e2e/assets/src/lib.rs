@@ -51,7 +51,7 @@ use anyhow::{Context, bail};
 pub use apt::{apt_install, has_apt};
 pub use buildah::{BUILDAH_VERSION, buildah_files};
 pub use cache::{CACHE_VARIABLE, READ_ONLY_CACHE_VARIABLE, cache_directory};
-pub use conda::{conda_binary, ensure_conda_client};
+pub use conda::{CONDA_CLIENT_VARIABLES, conda_binary, ensure_conda_client};
 pub use debian::{debian_binary, faketime, file as debian_file};
 pub use distribution::{Distribution, K0S, K3S, Release};
 pub use host::{is_root, lower_priority};
