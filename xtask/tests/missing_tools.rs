@@ -69,6 +69,29 @@ fn missing_tools_skip_suites() {
     }
 }
 
+/// The model needs no download, so its result and the summary must not be lost.
+#[test]
+fn model_runs_without_conda_client() {
+    let bin = tempfile::tempdir().unwrap();
+    // None of these can run, so the build of rattler does not get its cmake.
+    for name in "apt-get dpkg-deb flock setpriv git cc grep curl kill mke2fs".split(' ') {
+        fs::write(bin.path().join(name), "").unwrap();
+    }
+    write_script(&bin.path().join("cargo"), CARGO);
+    write_script(&bin.path().join("timeout"), TIMEOUT);
+    let output = xtask(bin.path())
+        .args(["test", "model", "api"])
+        .env(assets::CACHE_VARIABLE, bin.path().join("cache"))
+        .output()
+        .unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert!(!output.status.success(), "{text}");
+    assert!(text.contains("\nguarantees "), "{text}");
+    assert!(!text.contains("\napi_"), "{text}");
+    let skipped = "error: not run: the tests that need a cluster: failed to build rattler";
+    assert!(text.contains(skipped), "{text}");
+}
+
 /// Stands in for micromamba and for rattler. It installs a cargo-deny that finds nothing.
 const CONDA_CLIENT: &str = r#"#!/bin/sh
 PATH=$REAL_PATH

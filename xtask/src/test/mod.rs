@@ -237,21 +237,27 @@ fn run_stages(
     gets_assets: bool,
     report: &mut Report,
 ) -> anyhow::Result<()> {
+    let mut conda_client = Ok(());
     let get = || {
         if plan.select(Suite::needs_cluster).is_empty() {
             return Ok(());
         }
         // The unit tests do not need any of this.
         assets::lower_priority();
-        assets::ensure_conda_client()?;
-        if gets_assets {
+        conda_client = assets::ensure_conda_client();
+        if gets_assets && conda_client.is_ok() {
             report_and_continue(get_assets(plan.root));
         }
         Ok(())
     };
     let compiled = assets::concurrently(get, || build_and_run_unit(workspace, plan, report))?;
     if let Some(binaries) = compiled {
-        let files = plan.select(|suite| suite != Suite::Unit);
+        let mut files = plan.select(|suite| suite != Suite::Unit);
+        if let Err(reason) = conda_client {
+            files.retain(|file| !file.suite.needs_cluster());
+            let skipped = format!("the tests that need a cluster: {reason:#}");
+            report.required_but_not_run.push(skipped);
+        }
         let rows = runner::run_files(workspace, plan, &files, &binaries)?;
         report.tests.extend(rows);
     }
