@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::nodeop::{DrainOptions, NodeOpSpec, NodeStatus};
+use api_types::nodeop::{DrainOptions, NodeOpSpec, NodePhase, NodeStatus};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::Result;
@@ -14,7 +14,8 @@ use super::rules::Group;
 use super::{pdb, read};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::observed::is_schedulable;
+use crate::state::entry::is_in_progress;
+use crate::state::observed::{is_schedulable, name};
 use crate::state::stall;
 use crate::workloads::pods::is_available;
 use crate::workloads::read::{count_pods, desired};
@@ -22,19 +23,36 @@ use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::replacements;
 use crate::workloads::workload::Workload;
 
-/// Returns the workloads that had several Ready Pods before the drain.
+/// Returns the workloads in the node's `record` that had several Ready Pods before its drain, or
+/// before that of another node which has not completed.
+///
+/// For example, a drain evicts one of two replicas, and the command fails half a minute later. If
+/// the operation continues, the next node is claimed while the replacement is still starting. Its
+/// own record then shows one Ready Pod, and only that of the failed node shows two.
 pub(super) fn replicated(
-    spec: &NodeOpSpec,
+    pass: &ReconcileContext<'_>,
     target: &Target<'_>,
     record: &RecordedWorkloads,
 ) -> BTreeSet<Workload> {
-    if target.since.is_none() || spec.rollout.workload_timeout() == 0 {
+    if target.since.is_none() || pass.node_op.spec.rollout.workload_timeout() == 0 {
         return BTreeSet::new();
     }
-    record
-        .ready
+    // The claim has already taken over the counts of this operation's nodes in progress. The cache
+    // may still show the record of a node that has just completed.
+    let is_accounted_for = |node: &Node| {
+        pass.recorded_entry(name(node))
+            .is_some_and(|entry| is_in_progress(entry) || entry.phase == NodePhase::Completed)
+    };
+    let others: Vec<RecordedWorkloads> = target
+        .other_nodes()
+        .filter(|node| !is_accounted_for(node))
+        .map(RecordedWorkloads::from_node)
+        .collect();
+    others
         .iter()
-        .filter(|(_, ready)| **ready > 1)
+        .chain([record])
+        .flat_map(|record| &record.ready)
+        .filter(|(workload, ready)| **ready > 1 && record.ready.contains_key(workload))
         .map(|(workload, _)| workload.clone())
         .collect()
 }

@@ -44,7 +44,7 @@ pub(crate) async fn plan(
     let options = spec.drain_options.clone().unwrap_or_default();
     let target = read::target(pass, node, entry, &options);
     let record = RecordedWorkloads::from_node(node);
-    let replicated = last_ready::replicated(spec, &target, &record);
+    let replicated = last_ready::replicated(pass, &target, &record);
 
     let (pods, pdbs, reservation) = read::pods_and_pdbs(pass, &target).await?;
     let constraints = read::constraints(pass, &target, &pods, pdbs, &replicated).await?;

@@ -21,25 +21,39 @@ const POD_START_SECONDS: u32 = 120;
 
 const KNOWN_VIOLATIONS: &str = include_str!("known-violations.txt");
 /// Cases of the full table that have shown a bug in a controller, and so run on every change.
-const REGRESSIONS: [&str; 5] = [
+const REGRESSIONS: [&str; 8] = [
     "Reboot/Pair/ControlPlane/Failed+2:Restore",
     "Upgrade/Four/Worker/SlowStart/Draining+2:UnreliableRequests",
+    "Upgrade/Four/Worker/SlowStart/Failed+2:SecondOperation",
     "Upgrade/Four/Worker/SlowStart/Preflight+2:NotReady",
     "Upgrade/Four/Worker/SlowStart/Rebooting+2:DeleteNode",
+    "Upgrade/Four/Worker/SlowStart/Running+2:DeleteJob",
+    "Upgrade/Four/Worker/SlowStart/Starting+0:Protect",
     "Upgrade/Four/Worker/TwoDatabases/Running+2:ChangeImage",
 ];
 /// Cases that meet a documented corner case, each with the class that it has to show. That class
 /// still fails the test in any other case.
-const COINCIDENCES: [(&str, &str); 5] = [
-    // A workload is down to one Ready Pod at the claim.
+const COINCIDENCES: [(&str, &str); 8] = [
+    // A drained Node is deleted with its record, while a replacement is starting.
     (
-        "Upgrade/Four/Worker/SlowStart/Starting+0:Protect",
+        "Upgrade/Four/Worker/SlowStart/Failed+2:DeleteNode",
         "G9 last-ready-pod-evicted",
     ),
-    // The same in one of the random scenarios. The failed command alone causes it.
+    // A drained node fails before its command starts, and so keeps no record.
     (
-        "Upgrade/Four/Worker/SlowStart/Soaking+2:ShrinkWorkloads/Waiting+0:ContainerFails\
-         /Draining+0:LoseResponse/AwaitingReboot+0:AddPullSecret/Verifying+3:Uncordon",
+        "Upgrade/Four/Worker/SlowStart/Waiting+0:InjectFailingInit",
+        "G9 last-ready-pod-evicted",
+    ),
+    (
+        "Upgrade/Four/Worker/SlowStart/Draining+0:InjectFailingInit",
+        "G9 last-ready-pod-evicted",
+    ),
+    (
+        "Upgrade/Four/Worker/SlowStart/Starting+0:InjectFailingInit",
+        "G9 last-ready-pod-evicted",
+    ),
+    (
+        "Upgrade/Four/Worker/SlowStart/Running+0:InjectFailingInit",
         "G9 last-ready-pod-evicted",
     ),
     // The node is back from a power cut less than two minutes before its fallback is due.

@@ -59,6 +59,33 @@ mod last_ready_pod {
         assert!(!exists(&world, "connect-0"));
     }
 
+    /// The node `c` was drained and has failed, and the replacement of its Pod is still starting.
+    #[tokio::test(start_paused = true)]
+    async fn stays_while_replacement_from_failed_node_starts() {
+        let record = r#"{"ready":{"ReplicaSet shop/web":2}}"#;
+        for (annotations, stays) in [
+            (json!({RECORD: record}), true),
+            // The cache has not seen the release yet.
+            (json!({RECORD: record, ANNOTATION_CLAIMED_BY: OWN}), true),
+            (
+                json!({RECORD: record, ANNOTATION_CLAIMED_BY: "shop/other@9"}),
+                true,
+            ),
+            (json!({}), false),
+        ] {
+            let mut world = rolling(&["a", "b"], &json!({"stopOnFailure": false}));
+            deploy(&world, "ReplicaSet", "web", &["b", "b"], &json!({}));
+            set_pod_ready(&world, "web-1", false);
+            world.reach("a", NodeStep::Verifying).await;
+            world.put(&node_path("c"), json!(*node("c", &json!({}))));
+            set_entry(&world, NODE_OP, "c", &json!({"phase": "Failed"}));
+            annotate(&world, "c", &annotations);
+            pass_verification(&mut world).await;
+            settle(&mut world).await;
+            assert_eq!(exists(&world, "web-0"), stays, "{annotations}");
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn spared_by_drain_without_reboot() {
         let fields = json!({"excludeNodes": ["b"], "verify": {"command": ["true"]}});
