@@ -108,17 +108,19 @@ pub(super) async fn find(
             continue;
         };
         let is_only_unscheduled = pods.unscheduled > 0 && pods.starting + pods.already_unready == 0;
-        let is_worth_waiting =
-            if pods.is_unready_on_upgraded_node() && replacements::are_awaited(pass, node) {
-                // The image may be bad, and this Pod the only one that still works. At its timeout,
-                // the wait for replacements fails the upgraded node and ends this drain.
-                true
-            } else if is_only_unscheduled && is_stalled && !is_node_expected {
-                // No other node has room, and none is coming back. Only this node's uncordon helps.
-                false
-            } else {
-                !has_timed_out
-            };
+        // The wait for replacements misses a Pod only if this node's own record has counted it.
+        let is_replacement_awaited = replacements::are_awaited(pass, node)
+            && record.ready.get(&workload).is_some_and(|ready| *ready > 1);
+        let is_worth_waiting = if pods.is_unready_on_upgraded_node() && is_replacement_awaited {
+            // The image may be bad, and this Pod the only one that still works. At its timeout,
+            // the wait for replacements fails the upgraded node and ends this drain.
+            true
+        } else if is_only_unscheduled && is_stalled && !is_node_expected {
+            // No other node has room, and none is coming back. Only this node's uncordon helps.
+            false
+        } else {
+            !has_timed_out
+        };
         // A workload that was scaled down to one replica starts no replacement.
         if is_worth_waiting
             && desired(pass.context, &workload)

@@ -116,6 +116,30 @@ async fn last_ready_pod_stays_for_late_failing_replacement() {
     assert_only_first_node_failed(&world, "db-0 on a");
 }
 
+/// Only the record of `c` shows two replicas, so nothing is missing from the record of `b` while
+/// its Pod stays. Without a timeout, the drain of `b` would fail for the broken Pod on `a`.
+#[tokio::test(start_paused = true)]
+async fn last_ready_pod_known_from_other_node_has_timeout() {
+    let mut world = second_node_is_next();
+    world.put(&node_path("c"), json!(*node("c", &json!({}))));
+    world.patch(NODE_OP, json!({"spec": {"excludeNodes": ["a", "c"]}}));
+    let record = r#"{"ready":{"StatefulSet shop/db":2}}"#;
+    annotate(&world, "c", &json!({RECORD: record}));
+    deploy(&world, "StatefulSet", "db", &["b"], &json!({}));
+    let scaled = json!({"spec": {"replicas": 2}});
+    world.patch(&owner_path("StatefulSet", "db"), scaled);
+    settle(&mut world).await;
+    assert!(exists(&world, "db-0"));
+
+    add_unready_pod(&world, "StatefulSet", "db-1", "a");
+    run_for(&mut world, 700).await;
+    assert!(!exists(&world, "db-0"), "{}", message(&world, "b"));
+    run_for(&mut world, 700).await;
+    assert_eq!(world.entry("a").phase, NodePhase::Failed);
+    assert_ne!(world.entry("b").phase, NodePhase::Failed);
+    assert!(!is_written(&world, "b"));
+}
+
 #[tokio::test(start_paused = true)]
 async fn flapping_replacement_ends_drain() {
     let mut world = second_node_is_next();
