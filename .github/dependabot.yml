@@ -4,6 +4,9 @@ updates:
   directory: /
   schedule: {interval: weekly}
   cooldown: {default-days: 7}
+  ignore:
+  # Its version selects a Unicode library. 1.0 has none, because registries have ASCII host names.
+  - dependency-name: idna_adapter
   groups:
     # Each of these must exist only once in the dependency tree, so they are updated together.
     kubernetes:
