@@ -95,7 +95,7 @@ pub(crate) fn decode<K: Untrusted>(api: &Api<K>, json: &[u8]) -> kube::Result<K>
 fn salvage<K: Untrusted>(json: &[u8]) -> serde_json::Result<K> {
     let mut salvaged = project(json, IDENTITY, Some(MAX_SALVAGED_BYTES))?;
     // If this succeeds, `salvaged` is a JSON object, so indexing it below cannot panic.
-    let mut object = K::deserialize(&salvaged)?;
+    let mut object = serde_json::from_value(salvaged.clone())?;
     for (section, key, fields) in SALVAGED {
         let found = project(json, fields, Some(MAX_SALVAGED_BYTES)).unwrap_or_default();
         let Some(value) = found[section].get(key) else {
@@ -103,7 +103,7 @@ fn salvage<K: Untrusted>(json: &[u8]) -> serde_json::Result<K> {
         };
         let mut extended: Value = salvaged.clone();
         extended[section][key] = value.clone();
-        if let Ok(parsed) = K::deserialize(&extended) {
+        if let Ok(parsed) = serde_json::from_value(extended.clone()) {
             object = parsed;
             salvaged = extended;
         }
