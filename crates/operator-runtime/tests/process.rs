@@ -33,6 +33,10 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 struct Arguments {
     #[command(flatten)]
     runtime: RuntimeArgs,
+    /// Number of nodes in the metrics. On a busy machine, an unoptimized scrape of thousands keeps
+    /// the controller's only thread from renewing a short Lease.
+    #[arg(long, default_value_t = 1)]
+    nodes: usize,
 }
 
 const NODE: ObjectGauge = ObjectGauge {
@@ -40,15 +44,15 @@ const NODE: ObjectGauge = ObjectGauge {
     help: "A node",
 };
 
-/// Returns series of 5,000 nodes that almost fill a scrape.
-fn nodes() -> Vec<ObjectSeries> {
+/// Returns series of nodes, of which 5,000 almost fill a scrape.
+fn nodes(count: usize) -> Vec<ObjectSeries> {
     let node = |number: usize| {
         let labels = Labels::default()
             .with("node", format!("{number:0250}"))
             .with("image", "i".repeat(250));
         [labels.series(&NODE, 1)].into()
     };
-    (0..5000).map(node).collect()
+    (0..count).map(node).collect()
 }
 
 /// Logs when it is dropped.
@@ -68,6 +72,7 @@ fn controller_process() {
         return;
     };
     let arguments = Arguments::parse_from(std::iter::once("controller").chain(words.split(' ')));
+    let count = arguments.nodes;
     let result = run(
         "sample-controller",
         "1.2.3",
@@ -77,7 +82,9 @@ fn controller_process() {
             runtime.metrics.register(|registry| {
                 registry.register("work", "Work", Counter::<u64>::default());
             });
-            runtime.metrics.describe_objects(&[&NODE], nodes);
+            runtime
+                .metrics
+                .describe_objects(&[&NODE], move || nodes(count));
             tokio::spawn(async {
                 let _background = Background;
                 std::future::pending::<()>().await;
@@ -351,7 +358,8 @@ fn scrape_flood_takes_little_memory() {
     let server = Server::start();
     let file = kubeconfig(&server);
     let controller = Controller::start(&format!(
-        "--log-format=json --admin-address=127.0.0.1:0 --leader-elect=false --kubeconfig={}",
+        "--log-format=json --admin-address=127.0.0.1:0 --leader-elect=false --nodes=5000 \
+         --kubeconfig={}",
         file.path().display()
     ));
     let address = admin_address(&controller.line_with("starting"));
