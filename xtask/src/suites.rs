@@ -111,7 +111,7 @@ impl Suite {
                 .into_iter()
                 .find(|(prefix, _)| name.starts_with(prefix))
                 .map(|(_, suite)| suite),
-            "cluster-model" => Some(Self::Model),
+            "cluster-model" | "isolation" => Some(Self::Model),
             _ => Some(Self::Unit),
         }
     }
