@@ -19,4 +19,5 @@ jobs:
         persist-credentials: false
     - uses: ./.github/actions/setup
     - run: cargo xtask test unit
+    - run: cargo xtask test model --only ignored --only harness
     - run: cargo xtask test kwok

@@ -67,7 +67,8 @@ fn test_node(workspace: &Workspace, qemu: &Path) -> anyhow::Result<bool> {
         .cargo(["test", "--locked", "--ignore-rust-version", "--tests"])
         .args(["--no-fail-fast", "--target", &arm64.target()])
         .args(["--package=kairos-host", "--package=node-agent"])
-        .args(["--", "--quiet", "--skip", NEEDS_REAL_MACHINE])
+        .args(["--", "--quiet", "--include-ignored"])
+        .args(["--skip", NEEDS_REAL_MACHINE])
         .env(arm64.cargo_variable("LINKER"), arm64.linker())
         .env(arm64.cargo_variable("RUNNER"), qemu)
         // Link statically, as in the images. The emulator then needs no libraries either.

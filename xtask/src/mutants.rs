@@ -24,10 +24,7 @@ const CONFIG: &str = ".cargo/mutants.toml";
 /// The name of some tests, and the arguments with which cargo-mutants runs them.
 type Pass = (&'static str, &'static [&'static str]);
 
-const UNIT_TESTS: Pass = (
-    "the unit tests",
-    &["--cargo-arg=--lib", "--", "--", "--skip=fault_injection::"],
-);
+const UNIT_TESTS: Pass = ("the unit tests", &["--cargo-arg=--lib"]);
 const MODEL: Pass = (
     "the model",
     // Select the package with `--cargo-arg`, because `--test-package` would not apply to the

@@ -11,9 +11,9 @@ use crate::workspace::{Workspace, targets};
 /// A kind of test, from the cheapest to the most expensive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(crate) enum Suite {
-    /// Functions, and I/O code with a fake API server.
+    /// What `cargo test` runs: functions, and I/O code with a fake API server.
     Unit,
-    /// The controllers in a model of a cluster, with injected faults.
+    /// The other tests without a cluster, above all the long simulations with injected faults.
     Model,
     /// A real API server: schemas, RBAC, the Helm chart and the commands in the docs.
     Api,
@@ -47,8 +47,12 @@ const PREFIXES: [(&str, Suite); 9] = [
 /// The test files that run only if `--only` names them, because they are slow or need large tools.
 const ON_REQUEST: [&str; 3] = ["api_recipes", "kairos_build", "kwok_bench"];
 
-/// The unit tests of all crates, which run like a test file.
+/// The unit tests of the crates that `cargo test` selects, which run like a test file.
 pub(crate) const UNIT: &str = "unit";
+/// The unit tests of the other crates: the test clusters, the model and the demo.
+pub(crate) const HARNESS: &str = "harness";
+/// The tests that `cargo test` reports as ignored, whichever file they are in.
+pub(crate) const IGNORED: &str = "ignored";
 
 /// The files of the suite `unit` that start a binary which a minimal system lacks.
 pub(crate) const UNIT_REQUIREMENTS: [(&str, Requirement); 1] =
@@ -104,21 +108,17 @@ impl Suite {
         matches!(self, Self::Nodes | Self::Vm)
     }
 
-    /// Returns the suite of a test file, or `None` if no suite matches its name.
-    fn for_file(package: &str, name: &str) -> Option<Self> {
-        match package {
-            E2E => PREFIXES
-                .into_iter()
-                .find(|(prefix, _)| name.starts_with(prefix))
-                .map(|(_, suite)| suite),
-            "cluster-model" | "isolation" => Some(Self::Model),
-            _ => Some(Self::Unit),
-        }
+    /// Returns the suite of a file in `e2e/tests`, or `None` if no suite matches its name.
+    fn for_e2e_file(name: &str) -> Option<Self> {
+        PREFIXES
+            .into_iter()
+            .find(|(prefix, _)| name.starts_with(prefix))
+            .map(|(_, suite)| suite)
     }
 }
 
 /// Tests that run together, and have one row in the report: an integration test of a crate, a
-/// module of `e2e/tests`, or [all unit tests](UNIT).
+/// module of `e2e/tests`, or one of [`UNIT`], [`HARNESS`] and [`IGNORED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TestFile<'a> {
     pub(crate) suite: Suite,
@@ -136,7 +136,7 @@ impl TestFile<'_> {
     /// `isolation` instantiates the generic code of all four controllers. Optimizing that takes
     /// three times as long as running it unoptimized.
     pub(crate) fn is_optimized(self) -> bool {
-        self.suite == Suite::Model && self.name != "isolation"
+        self.suite == Suite::Model && ![HARNESS, IGNORED, "isolation"].contains(&self.name)
     }
 }
 
@@ -148,8 +148,11 @@ pub(crate) fn files<'a>(
     only: &[String],
 ) -> Vec<TestFile<'a>> {
     let mut files: Vec<TestFile> = tests(workspace)
-        .filter_map(|(package, name)| Some((Suite::for_file(package, name)?, name)))
-        .chain([(Suite::Unit, UNIT)])
+        .chain([
+            (Suite::Unit, UNIT),
+            (Suite::Model, HARNESS),
+            (Suite::Model, IGNORED),
+        ])
         .map(|(suite, name)| TestFile { suite, name })
         .filter(|file| suites.contains(&file.suite))
         .filter(|file| match only {
@@ -181,7 +184,7 @@ pub(crate) fn unreachable_files(workspace: &Workspace) -> anyhow::Result<Vec<Str
 fn check_reachable(name: &str) -> Option<String> {
     let remedy = if !e2e_modules().any(|module| module == name) {
         format!("add `mod {name};` to e2e/tests/main.rs")
-    } else if Suite::for_file(E2E, name).is_none() {
+    } else if Suite::for_e2e_file(name).is_none() {
         let prefixes = PREFIXES.map(|(prefix, _)| prefix).join(", ");
         format!("start its name with one of {prefixes}")
     } else {
@@ -192,16 +195,22 @@ fn check_reachable(name: &str) -> Option<String> {
     ))
 }
 
-/// Returns the package and the name of each test file, except for the unit tests.
-fn tests(workspace: &Workspace) -> impl Iterator<Item = (&str, &str)> {
+/// Returns the suite and the name of each test file, except for the unit tests.
+fn tests(workspace: &Workspace) -> impl Iterator<Item = (Suite, &str)> {
     workspace
         .packages
         .iter()
         .filter(|package| package.name.as_str() != E2E)
         .flat_map(|package| {
-            targets(package, TargetKind::Test).map(|test| (package.name.as_str(), test))
+            let manifest = package.manifest_path.clone().into();
+            let suite = if workspace.default_members.contains(&manifest) {
+                Suite::Unit
+            } else {
+                Suite::Model
+            };
+            targets(package, TargetKind::Test).map(move |test| (suite, test))
         })
-        .chain(e2e_modules().map(|module| (E2E, module)))
+        .chain(e2e_modules().filter_map(|name| Some((Suite::for_e2e_file(name)?, name))))
 }
 
 fn e2e_modules<'a>() -> impl Iterator<Item = &'a str> {

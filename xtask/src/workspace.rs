@@ -28,6 +28,8 @@ pub(crate) struct Workspace {
     pub(crate) target_directory: PathBuf,
     /// The packages of this workspace.
     pub(crate) packages: Vec<Package>,
+    /// The manifests of the packages that plain `cargo test` selects.
+    pub(crate) default_members: Vec<PathBuf>,
 }
 
 /// Returns the names of a package's targets of one kind, such as its binaries.
@@ -42,8 +44,18 @@ pub(crate) fn targets(package: &Package, kind: TargetKind) -> impl Iterator<Item
 impl Workspace {
     /// Runs `cargo metadata`.
     pub(crate) fn load() -> anyhow::Result<Self> {
-        let metadata = MetadataCommand::new().no_deps().exec()?;
+        // In the directory of a package, cargo would report that package as the only default member.
+        let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.toml");
+        let metadata = MetadataCommand::new()
+            .manifest_path(manifest)
+            .no_deps()
+            .exec()?;
         Ok(Self {
+            default_members: metadata
+                .workspace_default_packages()
+                .into_iter()
+                .map(|package| package.manifest_path.clone().into())
+                .collect(),
             root: metadata.workspace_root.into(),
             target_directory: metadata.target_directory.into(),
             packages: metadata.packages,

@@ -8,7 +8,8 @@ use std::{env, fs, path::Path, process::Command};
 /// test, which passes.
 const CARGO: &str = r#"#!/bin/sh
 announce() {
-    printf '{"reason":"compiler-artifact","manifest_path":"%s","executable":"%s",' "$0" "$0"
+    printf '{"reason":"compiler-artifact","manifest_path":"%s","executable":"%s",' \
+        "$PWD/$3/Cargo.toml" "$0"
     printf '"profile":{"test":true},"target":{"kind":["%s"],"name":"%s"}}\n' "$1" "$2"
 }
 case $1 in
@@ -16,8 +17,8 @@ metadata) PATH=$REAL_PATH exec "$REAL_CARGO" "$@" ;;
 test)
     for argument; do
         case $argument in
-        --lib) announce lib any ;;
-        --test=*) announce test "${argument#--test=}" ;;
+        --lib) announce lib any xtask && announce lib any e2e ;;
+        --test=*) announce test "${argument#--test=}" xtask ;;
         esac
     done ;;
 *)
@@ -62,6 +63,9 @@ fn missing_tools_skip_suites() {
         let skipped = format!("not run: the tests of api, kwok, nodes: {reason}");
         assert!(end.starts_with(&skipped), "{text}");
         assert!(run("test unit").0);
+        let (has_passed, text) = run("test --skip-unit");
+        assert!(has_passed && !text.contains("\nunit "), "{text}");
+        assert!(text.contains("\nignored "), "{text}");
         for required in ["test --strict", "test api"] {
             let (has_passed, text) = run(required);
             assert!(!has_passed && text.contains(reason), "{required}: {text}");

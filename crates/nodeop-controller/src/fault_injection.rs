@@ -527,6 +527,7 @@ fn number(name: &str, default: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "a long simulation, which `cargo xtask test model` runs"]
 fn no_schedule_breaks_a_rule() {
     let first = number("MODEL_SEED", 1);
     let seeds = first..first + SCHEDULES * number("MODEL_TIMES", 1);
@@ -545,6 +546,7 @@ fn no_schedule_breaks_a_rule() {
 }
 
 #[test]
+#[ignore = "a long simulation, which `cargo xtask test model` runs"]
 fn same_seed_gives_same_schedule() {
     for seed in 1..10 {
         assert_eq!(run(seed), run(seed), "seed {seed}");

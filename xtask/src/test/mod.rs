@@ -1,9 +1,9 @@
 //! `cargo xtask test`: runs the tests, and prints the output of those that fail, a table, and the
 //! line `N passed, N failed`.
 //!
-//! A run has two stages. The first does all the compiling, and runs the suite `unit` as soon as it
-//! is built, so that the first results come early. The second runs the other suites, whose tests
-//! have deadlines and must not compete with a compiler.
+//! A run has two stages. The first does all the compiling, and runs the tests that need neither a
+//! cluster nor optimization as soon as they are built, so that the first results come early. The
+//! second runs the others, most of which have deadlines and must not compete with a compiler.
 
 mod binaries;
 mod rbac;
@@ -41,6 +41,9 @@ pub(crate) struct Arguments {
     /// `kairos_build`, run only if they are named here.
     #[arg(long, value_name = "FILE", requires = "suites")]
     only: Vec<String>,
+    /// Leave out the suite unit, because `cargo test` has already run it.
+    #[arg(long, conflicts_with = "suites")]
+    skip_unit: bool,
     /// Fail if a suite or a file cannot run on this machine, instead of reporting it as not run.
     #[arg(long)]
     strict: bool,
@@ -73,11 +76,6 @@ impl Arguments {
     /// Returns the environment variables of the tests.
     fn environment(&self, workspace: &Workspace) -> Vec<(&'static str, String)> {
         let mut environment = workspace.cluster_variables();
-        // Only the nightly run uses new random input: a change must not fail because of an
-        // unrelated bug.
-        if std::env::var_os("PROPTEST_RNG_SEED").is_none() {
-            environment.push(("PROPTEST_RNG_SEED", "1".to_owned()));
-        }
         if let Some(version) = &self.kubernetes {
             environment.push(("KAIROS_E2E_KUBERNETES", version.clone()));
         }
@@ -120,6 +118,9 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     }
     inputs::check_k3s_user(arguments.k3s.as_deref())?;
     let mut selected = if all { Suite::DEFAULT.into() } else { named };
+    if arguments.skip_unit {
+        selected.retain(|suite| *suite != Suite::Unit);
+    }
     let mut report = Report::default();
     requirements::check_platform()?;
     let (root, skipped) = keep_possible(&mut selected);
@@ -250,9 +251,10 @@ fn run_stages(
         }
         Ok(())
     };
-    let compiled = assets::concurrently(get, || build_and_run_unit(workspace, plan, report))?;
+    let compiled = assets::concurrently(get, || run_first_stage(workspace, plan, report))?;
     if let Some(binaries) = compiled {
-        let mut files = plan.select(|suite| suite != Suite::Unit);
+        let mut files = plan.files.clone();
+        files.retain(|file| !runs_first(*file));
         if let Err(reason) = conda_client {
             files.retain(|file| !file.suite.needs_cluster());
             let skipped = format!("the tests that need a cluster: {reason:#}");
@@ -264,40 +266,49 @@ fn run_stages(
     Ok(())
 }
 
-/// Builds all files, and runs the suite `unit` while the model compiles. Returns `None` if a file
-/// does not compile.
-fn build_and_run_unit(
+/// Returns `true` if the file belongs to the first stage.
+fn runs_first(file: TestFile) -> bool {
+    !file.suite.needs_cluster() && !file.is_optimized()
+}
+
+/// Builds the files of the first stage, and runs them while the others compile. Returns the
+/// binaries of those others, or `None` if a file does not compile.
+fn run_first_stage(
     workspace: &Workspace,
     plan: &Plan,
     report: &mut Report,
 ) -> anyhow::Result<Option<Vec<Binary>>> {
     let start = Instant::now();
-    let (model, files): (Vec<TestFile>, Vec<TestFile>) =
-        plan.files.iter().partition(|file| file.is_optimized());
-    let Some(mut binaries) = binaries::build(workspace, &files)? else {
+    let (first, second): (Vec<TestFile>, Vec<TestFile>) =
+        plan.files.iter().partition(|file| runs_first(**file));
+    let Some(binaries) = binaries::build(workspace, &first)? else {
         report.add_check("build", false, start.elapsed());
         return Ok(None);
     };
-    if files.iter().any(|file| file.suite.needs_real_nodes()) {
-        report_and_continue(agent::build(workspace));
-    }
-
-    let run_unit = || {
-        let unit = plan.select(|suite| suite == Suite::Unit);
-        report.tests = runner::run_files(workspace, plan, &unit, &binaries)?;
+    let run = || {
+        report.tests = runner::run_files(workspace, plan, &first, &binaries)?;
         Ok(())
     };
-    let (optimized, elapsed) = assets::concurrently(run_unit, || {
-        Ok((binaries::build_model(workspace, &model)?, start.elapsed()))
+    let (built, elapsed) = assets::concurrently(run, || {
+        Ok((build_second_stage(workspace, &second)?, start.elapsed()))
     })?;
-    report.add_check("build", optimized.is_some(), elapsed);
-    let Some(optimized) = optimized else {
+    report.add_check("build", built.is_some(), elapsed);
+    Ok(built)
+}
+
+fn build_second_stage(
+    workspace: &Workspace,
+    files: &[TestFile],
+) -> anyhow::Result<Option<Vec<Binary>>> {
+    let (model, e2e): (Vec<TestFile>, Vec<TestFile>) =
+        files.iter().partition(|file| file.is_optimized());
+    let Some(binaries) = binaries::build_e2e(workspace, &e2e)? else {
         return Ok(None);
     };
-    // A build of the whole workspace also has unoptimized copies of the model's files.
-    binaries.retain(|binary| !model.iter().any(|file| binary.contains(*file)));
-    binaries.extend(optimized);
-    Ok(Some(binaries))
+    if e2e.iter().any(|file| file.suite.needs_real_nodes()) {
+        report_and_continue(agent::build(workspace));
+    }
+    Ok(binaries::build_model(workspace, &model)?.map(|model| [binaries, model].concat()))
 }
 
 /// Fetches everything that the default suites use, so that no test waits for it.

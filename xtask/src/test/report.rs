@@ -2,7 +2,7 @@
 
 use std::{ops::AddAssign, process::ExitCode, time::Duration};
 
-use crate::output;
+use crate::{output, suites::IGNORED};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
@@ -104,7 +104,12 @@ impl Report {
         for row in &self.tests {
             sum += row.counts;
         }
-        let ignored = match sum.ignored {
+        let run_separately = self
+            .tests
+            .iter()
+            .find(|row| row.name == IGNORED)
+            .map_or(0, |row| row.counts.passed + row.counts.failed);
+        let ignored = match sum.ignored.saturating_sub(run_separately) {
             0 => String::new(),
             count => format!(", {count} ignored"),
         };

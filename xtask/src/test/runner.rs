@@ -13,7 +13,7 @@ use super::{
 use crate::{
     output,
     root::Root,
-    suites::{OptIn, Suite, TestFile},
+    suites::{IGNORED, OptIn, Suite, TestFile},
     workspace::Workspace,
 };
 
@@ -101,6 +101,9 @@ impl<'a> Plan<'a> {
                 .filter(|package| package.manifest_path == manifest)
                 .map(|package| ("CARGO_PKG_NAME", package.name.as_str())),
         );
+        if file.name == IGNORED {
+            command.arg("--ignored");
+        }
         if file.is_on_request() {
             // They print how long each step takes.
             command.arg("--nocapture");

@@ -17,7 +17,7 @@ use std::{
 
 use anyhow::bail;
 
-use crate::suites::{TestFile, UNIT};
+use crate::suites::{IGNORED, TestFile, UNIT};
 
 /// The number of cores for one group of workers, which runs three files at once.
 const CORES_PER_GROUP: usize = 2;
@@ -27,6 +27,7 @@ const MAX_GROUPS: usize = 2;
 /// would run alone at the end. The report of a run shows the duration of each file.
 const LONGEST: [&str; 13] = [
     UNIT,
+    IGNORED,
     "artifact_build",
     "node_control_plane",
     "node_upgrade",
@@ -35,7 +36,6 @@ const LONGEST: [&str; 13] = [
     // The model has no deadlines, so it goes beside the image builds, which leave little CPU time.
     "guarantees",
     "clusters",
-    "isolation",
     "chart_documents",
     "kwok_nodeop",
     "kwok_tenants",

@@ -27,6 +27,7 @@ fn leaves_alone(machine: &Machine, output: &str) {
 
 /// The watchdog depends on nothing but its Node.
 #[test]
+#[ignore = "a long simulation, which `cargo xtask test model` runs"]
 fn joined_node_keeps_new_system() {
     for api in [
         "0 joined",
@@ -54,6 +55,7 @@ fn joined_node_keeps_new_system() {
 }
 
 #[test]
+#[ignore = "a long simulation, which `cargo xtask test model` runs"]
 fn unjoined_node_falls_back_permanently() {
     for (shell, api, limit) in [
         ("dash", "0 absent", LIMIT),
@@ -209,6 +211,7 @@ fn third_boot_without_join_falls_back() {
 /// Simulates a power failure at each command that the watchdog calls, then lets the machine boot
 /// normally.
 #[test]
+#[ignore = "a long simulation, which `cargo xtask test model` runs"]
 fn power_cut_ends_in_stable_system() {
     for api in ["0 joined", "0 absent"] {
         for cut in 1.. {
@@ -265,6 +268,7 @@ mod verification {
     const ROLLBACK: &str = "run/upgrade-watchdog/rollback";
 
     #[test]
+    #[ignore = "a long simulation, which `cargo xtask test model` runs"]
     fn verified_node_keeps_new_system() {
         for api in [
             "0 unverified, 300 joined",
@@ -284,6 +288,7 @@ mod verification {
     }
 
     #[test]
+    #[ignore = "a long simulation, which `cargo xtask test model` runs"]
     fn unverified_node_falls_back() {
         for (shell, api, limit) in [
             ("dash", "0 unverified", LIMIT),
