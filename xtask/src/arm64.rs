@@ -69,6 +69,9 @@ fn test_node(workspace: &Workspace, qemu: &Path) -> anyhow::Result<bool> {
         .args(["--package=kairos-host", "--package=node-agent"])
         .args(["--", "--quiet", "--include-ignored"])
         .args(["--skip", NEEDS_REAL_MACHINE])
+        // That test would start its own binary with this variable, but outside the emulator.
+        .args(["--skip", "real_e2fsprogs_give_same_results"])
+        .env("NODE_AGENT_TEST_REAL_E2FSPROGS", "true")
         .env(arm64.cargo_variable("LINKER"), arm64.linker())
         .env(arm64.cargo_variable("RUNNER"), qemu)
         // Link statically, as in the images. The emulator then needs no libraries either.

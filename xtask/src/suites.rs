@@ -54,9 +54,8 @@ pub(crate) const HARNESS: &str = "harness";
 /// The tests that `cargo test` reports as ignored, whichever file they are in.
 pub(crate) const IGNORED: &str = "ignored";
 
-/// The files of the suite `unit` that start a binary which a minimal system lacks.
-pub(crate) const UNIT_REQUIREMENTS: [(&str, Requirement); 1] =
-    [("upgrade", ("mke2fs", "e2fsprogs"))];
+/// The files without a cluster that start a binary which a minimal system lacks.
+pub(crate) const REQUIREMENTS: [(&str, Requirement); 1] = [(IGNORED, ("mke2fs", "e2fsprogs"))];
 
 /// Tests that need a real Kairos binary. They are opt-in, and run if `--kairos-tools` supplies it.
 pub(crate) struct OptIn {

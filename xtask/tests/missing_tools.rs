@@ -37,7 +37,7 @@ fn missing_tools_skip_suites() {
         ("apt-get dpkg-deb", "packages are missing"),
     ] {
         let bin = tempfile::tempdir().unwrap();
-        for name in installed.split(' ').chain(["git", "cc", "grep"]) {
+        for name in installed.split(' ').chain(["git", "cc", "grep", "mke2fs"]) {
             fs::write(bin.path().join(name), "").unwrap();
         }
         write_script(&bin.path().join("cargo"), CARGO);

@@ -187,7 +187,7 @@ fn keep_possible(selected: &mut Vec<Suite>) -> (Option<Root>, Vec<String>) {
 /// Removes the test files that start a binary which is missing. Returns what was removed and why.
 fn keep_files_with_tools(files: &mut Vec<TestFile>) -> Vec<String> {
     let mut skipped = Vec::new();
-    for (file, requirement) in suites::UNIT_REQUIREMENTS {
+    for (file, requirement) in suites::REQUIREMENTS {
         if files.iter().any(|selected| selected.name == file)
             && let Err(reason) = requirements::check(&[requirement])
         {

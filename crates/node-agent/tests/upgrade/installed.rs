@@ -1,5 +1,5 @@
-//! Tests the checks after a kairos-agent that exits with 0, whatever it has done. The systems are
-//! real ext2 images, which the real debugfs reads.
+//! Tests the checks after a kairos-agent that exits with 0, whatever it has done. In
+//! `real_e2fsprogs_give_same_results`, the systems are real ext2 images.
 
 use crate::test_node::{INSTALLS, Outcome, STATE, TestNode, read};
 

@@ -36,9 +36,9 @@ write_system() {
     rm -rf "$FAKE/system" "$1"
     mkdir "$FAKE/system"
     [ "$fault" = empty ] || cp -R "$IMAGE_ROOT/etc" "$FAKE/system"
-    "$MKE2FS" -q -t ext2 -d "$FAKE/system" "$1" 256k > /dev/null
+    "$FAKE/mke2fs" -q -t ext2 -d "$FAKE/system" "$1" 256k > /dev/null
     # The file is sparse, so what does not fit on the partition leaves a hole.
-    [ "$fault" != hole ] || "${MKE2FS%/*}/debugfs" -w -R "zap_block -f /lost+found 0" "$1"
+    [ "$fault" != hole ] || "$FAKE/debugfs" -w -R "zap_block -f /lost+found 0" "$1"
 }
 [ -d "$state/cOS" ] && [ "$fault" != nothing ] || exit 0
 case $* in *"upgrade --recovery"*)
@@ -70,13 +70,35 @@ pub(crate) fn exclusive() -> MutexGuard<'static, ()> {
     LOCK.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Finds a command of e2fsprogs, which is not in the `PATH` of every user.
-fn e2fsprogs(name: &str) -> PathBuf {
-    ["/usr/sbin", "/sbin", "/usr/bin"]
+/// If this variable is set, tests use the real e2fsprogs instead of a stand-in.
+const REAL_E2FSPROGS: &str = "NODE_AGENT_TEST_REAL_E2FSPROGS";
+
+/// Returns a script that acts as this command of e2fsprogs.
+fn e2fsprogs(name: &str) -> String {
+    if std::env::var_os(REAL_E2FSPROGS).is_none() {
+        return include_str!("../data/e2fsprogs.sh").to_owned();
+    }
+    // The commands are not in the `PATH` of every user.
+    let real = ["/usr/sbin", "/sbin", "/usr/bin"]
         .map(|directory| Path::new(directory).join(name))
         .into_iter()
         .find(|path| path.is_file())
-        .unwrap_or_else(|| panic!("{name} is missing; install e2fsprogs"))
+        .unwrap_or_else(|| panic!("{name} is missing; install e2fsprogs"));
+    format!("#!/bin/sh\nexec {} \"$@\"\n", real.display())
+}
+
+/// Runs the other tests of this binary with real ext2 images.
+#[test]
+#[ignore = "needs e2fsprogs, so `cargo xtask test model` runs it"]
+fn real_e2fsprogs_give_same_results() {
+    let _lock = exclusive();
+    let output = Command::new(std::env::current_exe().unwrap())
+        .env(REAL_E2FSPROGS, "true")
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}");
+    assert!(text.contains("test installed::"), "{text}");
 }
 
 /// Returns the container command for a shorthand: the step (`preflight`, `run` or `verify`),
@@ -162,13 +184,11 @@ impl TestNode {
         // The machine may have the real one, which an upgrade would call.
         node.fake_command("grub2-editenv", "#!/bin/sh\n");
         for name in ["debugfs", "e2fsck"] {
-            let real = format!(
-                "#!/bin/sh
-exec {} \"$@\"
-",
-                e2fsprogs(name).display()
-            );
-            node.fake_command(name, &real);
+            node.fake_command(name, &e2fsprogs(name));
+        }
+        // The fake agent has its own copies, because tests remove those of the image.
+        for name in ["debugfs", "mke2fs"] {
+            node.executable(&format!("fake/{name}"), &e2fsprogs(name));
         }
         node.write("fake/install", INSTALL);
         node.write("fake/fault", "");
@@ -343,7 +363,7 @@ exec {} \"$@\"
             .chain(own)
             .map(|(name, value)| (name.into(), value.into()))
             .chain(paths.map(|(name, path)| (name.into(), self.path(path).into())))
-            .chain([("MKE2FS".into(), e2fsprogs("mke2fs").into())])
+            .chain([("MACHINE_PATH".into(), std::env::var_os("PATH").unwrap())])
             .collect()
     }
 
