@@ -245,7 +245,7 @@ mod tests {
         }
     }
 
-    /// Otherwise root would find no conda client, and run cargo to build one.
+    /// Otherwise root would find no conda client, and download one.
     #[test]
     fn sudo_keeps_conda_client() {
         assert!(is_preserved("MAMBA_EXE") && is_preserved("CONDA_EXE"));

@@ -77,7 +77,7 @@ fn missing_tools_skip_suites() {
 #[test]
 fn model_runs_without_conda_client() {
     let bin = tempfile::tempdir().unwrap();
-    // None of these can run, so the build of rattler does not get its cmake.
+    // None of these can run, so py-rattler does not get its Python.
     for name in "apt-get dpkg-deb flock setpriv git cc grep curl kill mke2fs".split(' ') {
         fs::write(bin.path().join(name), "").unwrap();
     }
@@ -92,25 +92,37 @@ fn model_runs_without_conda_client() {
     assert!(!output.status.success(), "{text}");
     assert!(text.contains("\nguarantees "), "{text}");
     assert!(!text.contains("\napi_"), "{text}");
-    let skipped = "error: not run: the tests that need a cluster: failed to build rattler";
+    let skipped = "error: not run: the tests that need a cluster: failed to download py-rattler";
     assert!(text.contains(skipped), "{text}");
 }
 
-/// Stands in for micromamba and for rattler. It installs a cargo-deny that finds nothing.
+/// Stands in for micromamba. It installs a cargo-deny that finds nothing.
 const CONDA_CLIENT: &str = r#"#!/bin/sh
 PATH=$REAL_PATH
 echo "${0##*/} $1" >> "$CALLS"
 while [ "$1" != --prefix ]; do shift; done
 mkdir -p "$2/bin" && cp /bin/true "$2/bin/cargo-deny"
 "#;
-/// Stands in for a cargo that installs that client as rattler, whose build needs cmake and make.
-const INSTALLING_CARGO: &str = r#"#!/bin/sh
+/// Stands in for a Python with pip. Once it finds py-rattler, it installs the same cargo-deny.
+const PYTHON: &str = r#"#!/bin/sh
+PATH=$REAL_PATH
+case $* in
+"-m pip --version") ;;
+"-m pip install "*)
+    echo "pip install" >> "$CALLS"
+    while [ "$1" != --target ]; do shift; done
+    mkdir -p "$2/rattler" ;;
+*)
+    [ -d "${PYTHONPATH%%:*}/rattler" ] || exit
+    echo "rattler $4" >> "$CALLS"
+    while [ "$1" != --prefix ]; do shift; done
+    mkdir -p "$2/bin" && cp /bin/true "$2/bin/cargo-deny" ;;
+esac
+"#;
+/// Stands in for a cargo that must compile nothing.
+const RECORDING_CARGO: &str = r#"#!/bin/sh
 [ "$1" != metadata ] || { cd "$CHECKOUT" && PATH=$REAL_PATH exec "$REAL_CARGO" "$@"; }
 echo "cargo $1 $2" >> "$CALLS"
-command -v cmake && command -v make || exit
-PATH=$REAL_PATH
-while [ "$1" != --root ]; do shift; done
-mkdir -p "$2/bin" && cp "${0%/*}/client" "$2/bin/rattler"
 "#;
 /// Stands in for an apt-get that downloads an empty archive for each package. The real one looks
 /// for relative paths in `/var`.
@@ -124,10 +136,10 @@ for argument; do
     esac
 done
 "#;
-/// Stands in for `dpkg-deb --extract`. Each package has one binary with its own name.
+/// Stands in for `dpkg-deb --extract`. Only the package of pip brings a Python.
 const DPKG_DEB: &str = r#"#!/bin/sh
 PATH=$REAL_PATH
-mkdir -p "$3/usr/bin" && cp /bin/true "$3/usr/bin/$(basename "$2" .deb)"
+mkdir -p "$3/usr/bin" && cp "${0%/*}/$(basename "$2" .deb).content" "$3/usr/bin/python3"
 "#;
 
 /// Lets `cargo xtask deny` download its tool twice, on a machine with these further scripts.
@@ -135,8 +147,8 @@ mkdir -p "$3/usr/bin" && cp /bin/true "$3/usr/bin/$(basename "$2" .deb)"
 fn download_twice(scripts: &[(&str, &str)]) -> Result<String, String> {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
-    write_script(&here.join("cargo"), INSTALLING_CARGO);
-    write_script(&here.join("client"), CONDA_CLIENT);
+    write_script(&here.join("cargo"), RECORDING_CARGO);
+    write_script(&here.join("python3-pip.content"), PYTHON);
     for (name, text) in scripts {
         write_script(&here.join(name), text);
     }
@@ -158,13 +170,13 @@ fn download_twice(scripts: &[(&str, &str)]) -> Result<String, String> {
 }
 
 #[test]
-fn rattler_is_built_once_without_conda() {
-    let with_cmake = [("cmake", ""), ("make", "")];
+fn rattler_is_downloaded_once_without_conda() {
+    let with_python = [("python3", PYTHON)];
     let with_apt = [("apt-get", APT_GET), ("dpkg-deb", DPKG_DEB)];
-    for scripts in [with_cmake, with_apt] {
+    for scripts in [&with_python[..], &with_apt] {
         assert_eq!(
-            download_twice(&scripts).unwrap(),
-            "cargo install rattler-bin\nrattler create\nrattler create\n"
+            download_twice(scripts).unwrap(),
+            "pip install\nrattler create\nrattler create\n"
         );
     }
 }
@@ -182,7 +194,7 @@ fn failed_download_shows_warnings_of_update() {
     let apt_get = r#"#!/bin/sh
 case $* in
 *update) echo "W: Temporary failure resolving 'deb.debian.org'" >&2 ;;
-*) echo "E: Unable to locate package cmake" >&2; exit 100 ;;
+*) echo "E: Unable to locate package python3-pip" >&2; exit 100 ;;
 esac
 "#;
     let error = download_twice(&[("apt-get", apt_get), ("dpkg-deb", DPKG_DEB)]).unwrap_err();
@@ -200,11 +212,10 @@ fn silent_conda_client_is_named() {
     );
 }
 
-/// The build itself would fail only after several minutes.
 #[test]
-fn missing_cmake_is_reported_without_apt() {
-    let error = download_twice(&[("make", "")]).unwrap_err();
-    assert!(error.contains("it needs cmake and make"), "{error}");
+fn missing_python_is_reported_without_apt() {
+    let error = download_twice(&[]).unwrap_err();
+    assert!(error.contains("it needs Python 3.10"), "{error}");
 }
 
 #[test]

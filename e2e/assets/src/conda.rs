@@ -21,129 +21,118 @@ const COMMANDS: [&str; 3] = ["micromamba", "mamba", "conda"];
 /// and one of these variables, and may leave `PATH` alone.
 pub const CONDA_CLIENT_VARIABLES: [&str; 2] = ["MAMBA_EXE", "CONDA_EXE"];
 
-/// The version of the crate `rattler-bin`, the command line of conda's own Rust libraries.
-const RATTLER_VERSION: &str = "0.5.14";
-
-/// A command that installs packages of conda-forge.
-enum Client {
-    /// One of [`COMMANDS`], which the user has installed.
-    Installed(PathBuf),
-    /// rattler, which cargo has built into the cache.
-    Rattler(PathBuf),
-}
-
-impl Client {
-    /// Prefers an installed client, because building rattler takes minutes.
-    fn find_or_build() -> anyhow::Result<Self> {
-        let from_variables = CONDA_CLIENT_VARIABLES
-            .into_iter()
-            .filter_map(env::var_os)
-            .map(PathBuf::from);
-        let installed = COMMANDS
-            .into_iter()
-            .filter_map(installed_binary)
-            .chain(from_variables)
-            .find(|path| path.is_file());
-        match installed {
-            Some(path) => Ok(Self::Installed(path)),
-            None => rattler().map(Self::Rattler),
-        }
-    }
-}
+/// The version of py-rattler, the prebuilt Python package of conda's own Rust libraries.
+const RATTLER_VERSION: &str = "0.30.0";
+/// Gives py-rattler the command line of `conda create`.
+const CREATE_SCRIPT: &str = include_str!("../conda-create.py");
 
 /// Returns the command that creates an environment from conda-forge. The caller adds `--prefix` and
-/// the packages. Builds a client if the machine has none.
+/// a package. Downloads a client if the machine has none.
 pub(super) fn create_command() -> anyhow::Result<Command> {
+    const CREATE: [&str; 3] = ["create", "--channel", "conda-forge"];
     // Otherwise root would own files in the user's directory of packages.
     let cache = cache_directory()?.join("conda");
-    let client = Client::find_or_build()?;
-    let (Client::Installed(path) | Client::Rattler(path)) = &client;
-    let mut command = Command::new(path);
-    command.args(["create", "--channel", "conda-forge"]);
-    match client {
-        Client::Installed(_) => command
+    if let Some(client) = installed_client() {
+        let mut command = Command::new(client);
+        command
+            .args(CREATE)
             .args(["--yes", "--quiet", "--override-channels"])
-            .env("CONDA_PKGS_DIRS", cache.join("packages")),
-        Client::Rattler(_) => command.env("RATTLER_CACHE_DIR", cache.join("rattler")),
-    };
+            .env("CONDA_PKGS_DIRS", cache.join("packages"));
+        return Ok(command);
+    }
+    let mut command = python(&rattler()?)?;
+    command
+        // Without `-B`, root would write bytecode into the user's cache.
+        .args(["-B", "-c", CREATE_SCRIPT])
+        .args(CREATE)
+        .env("RATTLER_CACHE_DIR", cache.join("rattler"));
     Ok(command)
 }
 
-/// Builds a conda client unless the machine has one. Call this before starting a process under
-/// sudo, which finds the client in the user's cache, and must not run cargo itself.
+/// Downloads a conda client unless the machine has one. Call this before starting a process under
+/// sudo, which then finds the client in the user's cache.
 pub fn ensure_conda_client() -> anyhow::Result<()> {
-    Client::find_or_build().map(drop)
+    create_command().map(drop)
 }
 
-/// Returns the path of rattler. Builds it the first time.
+fn installed_client() -> Option<PathBuf> {
+    let from_variables = CONDA_CLIENT_VARIABLES
+        .into_iter()
+        .filter_map(env::var_os)
+        .map(PathBuf::from);
+    COMMANDS
+        .into_iter()
+        .filter_map(installed_binary)
+        .chain(from_variables)
+        .find(|path| path.is_file())
+}
+
+/// Returns the directory of py-rattler, for [`python`]. Downloads the package the first time.
 fn rattler() -> anyhow::Result<PathBuf> {
-    let name = format!("rattler-{RATTLER_VERSION}");
-    if let Some(binary) = find_cached(Path::new(&format!("programs/{name}/bin/rattler")))? {
-        return Ok(binary);
+    let entry = PathBuf::from(format!("programs/py-rattler-{RATTLER_VERSION}"));
+    if let Some(directory) = find_cached(&entry)? {
+        return Ok(directory);
     }
-    let programs = cache_directory()?.join("programs");
-    let root = programs.join(name);
-    let binary = root.join("bin/rattler");
-    fs::create_dir_all(&root).with_context(|| format!("failed to create {}", root.display()))?;
-    let _lock = lock(&root.join("lock"), "rattler")?;
-    if binary.exists() {
-        return Ok(binary);
+    let cache = cache_directory()?;
+    let directory = cache.join(entry);
+    let _lock = lock(&cache.join("py-rattler.lock"), "py-rattler")?;
+    if !directory.exists() {
+        let what = "downloading py-rattler, because no conda client is installed";
+        with_progress(what, || install_rattler(&directory)).context(
+            "failed to download py-rattler; install micromamba instead, see \
+             https://mamba.readthedocs.io",
+        )?;
     }
-    // A build that was interrupted continues in this directory.
-    let target = root.join("target");
-    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo
-        .args(["install", "rattler-bin", "--version", RATTLER_VERSION])
-        // A debug build takes half the time, and is fast enough.
-        .args(["--locked", "--quiet", "--debug"])
-        .args(["--no-default-features", "--features", "rustls"])
-        .arg("--root")
-        .arg(&root)
-        .arg("--target-dir")
-        .arg(&target)
-        .env("CARGO_PROFILE_DEV_DEBUG", "false");
-    let what = "building rattler once, because no conda client is installed";
-    with_progress(what, || {
-        provide_cmake(&mut cargo, &target.join("cmake"))?;
-        run(&mut cargo)
-    })
-    .context(
-        "failed to build rattler; install micromamba instead, see https://mamba.readthedocs.io",
-    )?;
-    // The build directory is large, and is not needed again.
-    fs::remove_dir_all(target).ok();
-    Ok(binary)
+    Ok(directory)
 }
 
-/// Makes cmake and make available to `cargo`, because rattler builds the C library libsolv with
-/// them. If the machine lacks one of them, unpacks both into `directory`.
-fn provide_cmake(cargo: &mut Command, directory: &Path) -> anyhow::Result<()> {
-    if installed_binary("cmake").is_some() && installed_binary("make").is_some() {
-        return Ok(());
-    }
-    if !has_apt() {
-        bail!("it needs cmake and make");
-    }
-    // The path stays the same, because an interrupted build remembers where these tools are.
-    fs::remove_dir_all(directory).ok();
-    // cmake looks for the files of cmake-data next to itself.
-    let root = debian::unpack_with_dependencies(&["cmake", "cmake-data", "make"], directory)
-        .context("failed to download cmake and make; you can also install them yourself")?;
+/// Installs py-rattler with pip. If the machine lacks Python or pip, unpacks them beside it.
+fn install_rattler(directory: &Path) -> anyhow::Result<()> {
+    let work = directory.with_added_extension("unfinished");
+    // Left by an installation that was killed.
+    fs::remove_dir_all(&work).ok();
+    let has_pip = run(python(&work)?.args(["-m", "pip", "--version"])).is_ok();
+    let root = if has_pip {
+        work.join("root")
+    } else if has_apt() {
+        debian::unpack_with_dependencies(&["python3-pip"], &work)
+            .context("failed to download Python and pip; you can also install them yourself")?
+    } else {
+        bail!("it needs Python 3.10 or later, and pip");
+    };
+    run(python(&root)?
+        .args(["-m", "pip", "install", "--quiet", "--no-cache-dir"])
+        .args(["--no-deps", "--only-binary=:all:", "--target"])
+        .arg(root.join("packages"))
+        .arg(format!("py-rattler=={RATTLER_VERSION}")))
+    .context("it needs Python 3.10 or later, and access to PyPI")?;
+    fs::rename(root, directory)
+        .with_context(|| format!("failed to put {} in place", directory.display()))?;
+    fs::remove_dir_all(work).ok();
+    Ok(())
+}
+
+/// Returns a Python command that prefers what [`install_rattler`] has put into `root`.
+fn python(root: &Path) -> anyhow::Result<Command> {
     let libraries = format!("lib/{}-linux-gnu", env::consts::ARCH);
-    let search_paths = [
-        ("PATH", vec![root.join("usr/bin")]),
+    let search_paths: [(&str, &[&str]); 3] = [
+        ("PATH", &["usr/bin"]),
+        ("PYTHONPATH", &["packages", "usr/lib/python3/dist-packages"]),
         (
             "LD_LIBRARY_PATH",
-            vec![root.join("usr").join(&libraries), root.join(&libraries)],
+            &[&format!("usr/{libraries}"), &libraries],
         ),
     ];
-    for (variable, mut directories) in search_paths {
-        directories.extend(env::var_os(variable).iter().flat_map(env::split_paths));
-        cargo.env(variable, env::join_paths(directories)?);
+    let mut python = Command::new("python3");
+    for (variable, own) in search_paths {
+        let inherited = env::var_os(variable);
+        let directories = own
+            .iter()
+            .map(|directory| root.join(directory))
+            .chain(inherited.iter().flat_map(env::split_paths));
+        python.env(variable, env::join_paths(directories)?);
     }
-    // make otherwise calls itself by its unquoted path, which can contain a space.
-    cargo.env("MAKE", "make");
-    Ok(())
+    Ok(python)
 }
 
 /// Returns the path of a binary of conda-forge, such as `cargo-deny`. Downloads its package the
