@@ -1,8 +1,10 @@
 //! Locates the binaries of this workspace, which tests start as processes or put into images.
 
 use std::path::PathBuf;
+use std::process::Command;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
+use tempfile::{NamedTempFile, TempPath};
 
 /// Environment variable with the directory of the binaries.
 const DIRECTORY_VARIABLE: &str = "KAIROS_E2E_BIN_DIR";
@@ -18,6 +20,20 @@ pub fn binary(name: &str) -> anyhow::Result<PathBuf> {
         );
     }
     Ok(path)
+}
+
+/// Returns a copy of a [`binary`] without its symbols, for an image. They are a large part of the
+/// file, which every node would hash and unpack.
+pub fn stripped(name: &str) -> anyhow::Result<TempPath> {
+    let copy = NamedTempFile::new()?.into_temp_path();
+    let status = Command::new("strip")
+        .arg(binary(name)?)
+        .arg("-o")
+        .arg(&copy)
+        .status()
+        .context("failed to start strip: install binutils")?;
+    ensure!(status.success(), "failed to strip {name}");
+    Ok(copy)
 }
 
 /// Returns the path of the binary with the helper servers of a cluster, such as its registry.

@@ -12,7 +12,7 @@ use crate::assets::{
     root_file_system::{self, BUILD_TOOLS, WEB_TOOLS},
 };
 use crate::binaries;
-pub use crate::binaries::binary;
+pub use crate::binaries::{binary, stripped};
 use crate::cluster::Cluster;
 use crate::images::{self, Image, ImageConfig};
 use crate::nodes::RealNodes;
@@ -213,12 +213,12 @@ pub fn agent_image(nodes: &RealNodes) -> anyhow::Result<&'static str> {
 
 /// Returns the image of a controller or of the plugin, with the binaries from this build.
 pub fn controller_image(name: &str) -> anyhow::Result<Image> {
-    let image = images::binary_with_libraries(&format!("/{name}"), &binary(name)?)?;
+    let image = images::binary_with_libraries(&format!("/{name}"), &stripped(name)?)?;
     match name {
         // The agent runs in containers of other images, so it has to be statically linked.
         "nodeop-controller" => image.binary("node-agent", &static_agent()?),
-        "artifact-controller" => image.binary("artifact-worker", &binary("artifact-worker")?),
-        "node-labeller" => image.binary("node-labeller-detect", &binary("node-labeller-detect")?),
+        "artifact-controller" => image.binary("artifact-worker", &stripped("artifact-worker")?),
+        "node-labeller" => image.binary("node-labeller-detect", &stripped("node-labeller-detect")?),
         PLUGIN => image.ca_certificates(),
         _ => Ok(image),
     }

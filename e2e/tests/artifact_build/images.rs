@@ -29,7 +29,7 @@ pub(crate) fn in_registry(name: &str) -> String {
 
 /// Returns one image with the worker, the stand-in for AuroraBoot, buildah, and tools from Debian.
 pub(crate) fn tools() -> Image {
-    let worker = operator::binary("artifact-worker").unwrap();
+    let worker = operator::stripped("artifact-worker").unwrap();
     operator::build_tools()
         .and_then(operator::with_current_buildah)
         .unwrap()
