@@ -54,11 +54,7 @@ grep -q ' /etc/resolv.conf ' /proc/mounts || fail "there is no DNS"
 [ -d "$state" ] || fail "/run is not the node's: no state partition"
 
 echo "$all" >> "$state/calls"
-read -r behavior node << TEXT
-$(cat /etc/stand-in)
-TEXT
-[ -z "$node" ] || [ "$node" = "$(cat /dev/node-name)" ] || behavior=works
-case $behavior in
+case $(cat /etc/stand-in) in
 works)
     defect=''
     [ ! -e /etc/upgrade-seconds ] || sleep "$(cat /etc/upgrade-seconds)"

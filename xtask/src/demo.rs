@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use assets::Tool;
+use assets::{Tool, Visibility};
 
 use crate::{
     agent, inputs, output,
@@ -24,23 +24,23 @@ const BINARIES: [&str; 5] = [
     "upgrade-controller",
 ];
 /// The binaries that only real nodes run.
-const ON_NODES: [&str; 6] = [
+const ON_NODES: [&str; 4] = [
     AGENT,
     "node-labeller",
     "node-labeller-detect",
-    "artifact-controller",
-    "artifact-worker",
     "stand-in-auroraboot",
 ];
+/// The binaries of the last step. They compile during the upgrades, which mostly wait.
+const FOR_BUILDS: [&str; 2] = ["artifact-controller", "artifact-worker"];
 /// The additional binaries that the demo needs without root.
 const API_SERVER: [Tool; 2] = [Tool::Etcd, Tool::KubeApiServer];
 
 /// Start a cluster on this machine, and run the commands of the README there.
 ///
-/// The cluster has a real API server and four real kubelets, one control-plane node and three
-/// workers. Helm installs the controllers. An upgrade reboots the first nodes, stops when the new
-/// system does not boot on one of them, and completes with a fixed image. Then the nodes run a
-/// command, and one builds an OSArtifact.
+/// The cluster has a real API server and three real kubelets, one control-plane node and two
+/// workers. Helm installs the controllers. A release breaks an application, so the upgrade stops
+/// and rolls that node back. A fixed release reaches all nodes. Then the nodes run a command, and
+/// one builds an OSArtifact.
 ///
 /// The Kairos image and AuroraBoot are stand-ins. Real nodes need root, for which this command
 /// asks. Without root, the demo shows only the preview and the upgrade, with scripted results.
@@ -51,11 +51,11 @@ pub(crate) struct Arguments {
     /// Only show the preview and the upgrade, with a stand-in for the kubelets.
     #[arg(long)]
     without_root: bool,
-    /// Leave the cluster running until Ctrl-C, and print how to use it.
+    /// Leave the cluster running until Ctrl-C, and print three commands to try there.
     #[arg(long, conflicts_with = "without_root")]
     keep: bool,
     /// Also save the upgrade as an animated SVG image. The README shows docs/demo.svg.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["without_root", "keep", "kairos_vm"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["without_root", "kairos_vm"])]
     record: Option<PathBuf>,
     /// Start a virtual machine that boots Kairos as the only node instead, and leave it running
     /// until Ctrl-C. Takes the real tools of Kairos from this directory or these images, like
@@ -150,7 +150,7 @@ fn with_real_nodes(
     environment.push(elapsed_variable());
     let mut demo = root.command(&workspace.binaries().join("demo"), &environment);
     if arguments.kairos_vm.is_some() {
-        return run_to_end(demo.arg("machine"));
+        return run_beside_compiler(workspace, demo.arg("machine"));
     }
     demo.arg(if arguments.keep { "keep" } else { "all" });
     if let Some(path) = &arguments.record {
@@ -162,7 +162,22 @@ fn with_real_nodes(
             .with_context(|| format!("failed to open {}", path.display()))?;
         demo.arg(std::path::absolute(path)?);
     }
-    run_to_end(&mut demo)
+    run_beside_compiler(workspace, &mut demo)
+}
+
+/// Runs the demo while [`FOR_BUILDS`] compile. It waits for a file lock before it uses them.
+fn run_beside_compiler(workspace: &Workspace, demo: &mut Command) -> anyhow::Result<ExitCode> {
+    let path = workspace.binaries().join("demo.lock");
+    let failed = || format!("failed to lock {}", path.display());
+    let lock = fs::File::create(&path).with_context(failed)?;
+    lock.lock().with_context(failed)?;
+    assets::set_progress(Visibility::Hidden);
+    let compile_rest = move || {
+        let _lock = lock;
+        assets::lower_priority();
+        compile(workspace, &FOR_BUILDS)
+    };
+    assets::concurrently(compile_rest, || run_to_end(demo))
 }
 
 /// Returns the variable that tells the demo how many seconds have passed before its start.

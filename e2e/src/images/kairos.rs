@@ -40,21 +40,18 @@ pub enum Upgrade {
     Fails,
     /// The new image does not boot, and the node falls back to the previous image.
     FallsBack,
-    /// Like `FallsBack`, but only on the node with this name. The other nodes boot the new image.
-    FallsBackOn(&'static str),
     /// The node boots the new image and is Ready, but its runc fails.
     StartsNoPod,
 }
 
 impl Upgrade {
     /// Returns the content of /etc/stand-in.
-    fn text(self) -> String {
+    fn text(self) -> &'static str {
         match self {
-            Self::Works => "works".to_owned(),
-            Self::Fails => "fails".to_owned(),
-            Self::FallsBack => "falls-back".to_owned(),
-            Self::FallsBackOn(node) => format!("falls-back {node}"),
-            Self::StartsNoPod => "starts-no-pod".to_owned(),
+            Self::Works => "works",
+            Self::Fails => "fails",
+            Self::FallsBack => "falls-back",
+            Self::StartsNoPod => "starts-no-pod",
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::task::block_in_place;
 use tokio::time::timeout;
 
 /// The replicas and the port in web.yaml.
-const REPLICAS: usize = 4;
+const REPLICAS: usize = 2;
 const PORT: u16 = 8080;
 /// The time between reading the endpoints and sending a request to each.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -28,11 +28,11 @@ pub(crate) struct Sample {
     failed: usize,
 }
 
-/// Sends requests while `work` runs, and returns how they went. Fails if `work` fails.
-pub(crate) async fn sample(
+/// Sends requests while `work` runs, and returns its result and how they went. Fails if `work` fails.
+pub(crate) async fn sample<T>(
     cluster: &Cluster,
-    work: impl Future<Output = anyhow::Result<()>>,
-) -> anyhow::Result<Vec<Sample>> {
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<(T, Vec<Sample>)> {
     let network = cluster
         .network_namespace()
         .context("the cluster has no Pod network")?;
@@ -42,7 +42,7 @@ pub(crate) async fn sample(
     loop {
         let endpoints = ready_endpoints(&slices).await?;
         if let Ok(result) = timeout(INTERVAL, &mut work).await {
-            return result.map(|()| samples);
+            return Ok((result?, samples));
         }
         samples.push(Sample {
             ready: endpoints.len(),
@@ -61,8 +61,8 @@ pub(crate) fn summary(samples: &[Sample]) -> anyhow::Result<String> {
     let sent: usize = samples.iter().map(|sample| sample.ready).sum();
     let failed: usize = samples.iter().map(|sample| sample.failed).sum();
     let summary = format!(
-        "{failed} of {sent} requests to the Service web failed during both attempts. At least \
-         {fewest} of its {REPLICAS} Pods were always Ready."
+        "{failed} of {sent} requests to web failed meanwhile. It always had at least {fewest} of \
+         {REPLICAS} Pods Ready."
     );
     ensure!(fewest >= REPLICAS - 1, summary);
     Ok(summary)
@@ -113,12 +113,12 @@ fn request(address: IpAddr, port: u16) -> io::Result<()> {
 #[test]
 fn two_unavailable_pods_fail_demo() {
     let samples = |counts: [usize; 3]| counts.map(|ready| Sample { ready, failed: 1 });
-    let text = summary(&samples([4, 3, 4])).unwrap();
+    let text = summary(&samples([2, 1, 2])).unwrap();
     assert!(
-        text.starts_with("3 of 11 requests") && text.contains("At least 3 of"),
+        text.starts_with("3 of 5 requests") && text.contains("at least 1 of"),
         "{text}"
     );
-    summary(&samples([4, 2, 4])).unwrap_err();
+    summary(&samples([2, 0, 2])).unwrap_err();
 }
 
 #[test]

@@ -1,31 +1,35 @@
-//! `cargo xtask demo`: starts a local cluster and runs the README's commands against it. During the
-//! upgrade, the new image fails to boot on one node, and a fixed image then reaches all nodes.
-//! Ctrl-C stops everything that the demo started.
+//! `cargo xtask demo`: starts a local cluster, installs the operator, and tells [one story](story)
+//! about a bad release. Then it runs a command, and builds an ISO. Ctrl-C stops everything that the
+//! demo started.
 
 mod availability;
 mod recording;
+mod shell;
 mod stand_in;
+mod story;
 
+use std::env;
+use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::{Duration, Instant};
-use std::{env, fs};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{bail, ensure};
 use e2e::assets::{self, Progress, Tool, Visibility};
-use e2e::chart;
 use e2e::cluster::Cluster;
 use e2e::images::{self, Store, Upgrade};
 use e2e::machine::{self, Fixture};
 use e2e::nodes::{NodeSpec, RealNodes};
 use e2e::operator::{self, Controller};
-use tokio::process::Command;
 use tokio::task::{block_in_place, spawn_blocking};
 
-use recording::Scene;
+use shell::{Shell, directory_of, heading};
+use story::{release, upgrade_command};
 
 const INSTALL: &str = "helm install kairos-operator charts/kairos-operator --create-namespace \
-    -f e2e/src/bin/demo/values.yaml -n kairos-operator --wait --hide-notes";
+    -f e2e/src/bin/demo/values.yaml -n kairos-operator --wait > /dev/null";
+const ENABLE_BUILDS: &str = "helm upgrade kairos-operator charts/kairos-operator \
+    -n kairos-operator --reuse-values --set artifact.enabled=true > /dev/null";
+const WORKLOADS: &str = "kubectl apply -f e2e/src/bin/demo/workloads";
 /// The boot state is the last label that a node receives.
 const LABELED: &str = "kubectl wait node --all \
     --for jsonpath='{.metadata.labels.kairos\\.io/boot-state}'=active --timeout 3m";
@@ -42,38 +46,32 @@ const NEXT_STEPS: &str = "\
 - Install the operator in your own cluster: docs/install.md
 - Read what it promises about your nodes: docs/guarantees.md";
 const LEFT_OUT: &str = "\
-- Left out here: real nodes, Helm, node labels, the fixed image, a command, and the image build.
+- Left out here: real nodes, Helm, node labels, the rollback, a command, and the image build.
   To see them, run cargo xtask demo on Debian or Ubuntu, and let it use sudo.";
 const WORKLOADS_RUN: &str =
     "kubectl rollout status statefulset/database deployment/web --timeout 3m";
 
 const PREVIEW: &str = "kubectl kairos upgrade \
     quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1 --preview";
-const UPGRADE: &str = "kubectl apply -f deploy/examples/nodeopupgrade.yaml";
 const STATUS: &str = "kubectl kairos status kairos";
-const REPAIR: &str = "kubectl kairos upgrade registry.example.com/kairos/hadron:v4.1.3";
-const WATCH: &str = "kubectl kairos status kairos --watch";
-/// What the status shows after the first upgrade: some parts of two of its lines.
+/// What the status shows after the upgrade without root: some parts of two of its lines.
 const FALLBACK: [[&str; 3]; 2] = [
     [UNLUCKY, "Failed", "v4.1.2 did not boot"],
     ["control-plane", "Completed", "Upgraded v4.1.2"],
 ];
 
-/// The Kairos image of the upgrade. The registry of the nodes has a stand-in under this name.
+/// The Kairos image of the upgrade without root.
 const KAIROS: &str = "quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1";
-/// The image that boots on all nodes.
-const FIXED: &str = "registry.example.com/kairos/hadron:v4.1.3";
-/// The stand-in for curl in the Kairos images. It answers like an API server that reports the node
-/// as Ready.
-const CURL: &str = r#"#!/bin/sh
-case "$*" in *" --output "*) exit ;; esac
-boot=$(cat "$HOST_DIR/proc/sys/kernel/random/boot_id")
-echo "{'kind':'Node','bootID':'$boot','type':'Ready','status':'True'}" | tr "'" '"'
-"#;
-/// The node on which the new image fails to boot.
+/// The node on which that image fails to boot.
 const UNLUCKY: &str = "worker-1";
+/// Further releases, to try with `--keep`. workloads/web.yaml crashes on the first one.
+const BREAKS_WEB: &str = "v4.1.4";
+const DOES_NOT_BOOT: &str = "v4.1.5";
+const WORKS: &str = "v4.1.6";
 /// The image from which the demo builds, as in osartifact.yaml.
 const BOOTABLE: &str = "10.99.0.1:5000/kairos/debian:v1.0.0";
+/// Where automatic updates look for releases, as in values.yaml.
+const MIRROR: &str = "10.99.0.1:5000/kairos";
 /// The default tool images of the artifact-controller. They are stand-ins too.
 const TOOLS: [&str; 2] = [
     "quay.io/kairos/auroraboot:v4.7.0",
@@ -151,13 +149,18 @@ async fn without_root() -> anyhow::Result<()> {
     };
     ensure!(!has_succeeded, "the new system boots on {UNLUCKY} too");
     shell.run(STATUS).await?;
-    shell.check_fallback().await?;
+    let status = shell.output(STATUS).await?.stdout;
+    ensure!(
+        shows_fallback(&String::from_utf8_lossy(&status)),
+        "`{STATUS}` printed no lines with {FALLBACK:?}"
+    );
     conclude(started_at, &format!("{LEFT_OUT}\n{NEXT_STEPS}"));
     Ok(())
 }
 
 /// Leaves a virtual machine running that boots Kairos.
 async fn machine() -> anyhow::Result<()> {
+    block_in_place(wait_for_compiler)?;
     let fixture = Fixture::start("demo").await?;
     println!(
         "{}\nThe machine runs until you press Ctrl-C. To use it from another terminal:\n  \
@@ -173,21 +176,21 @@ async fn machine() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs all commands on four real nodes, and saves the upgrade as an image in `recording`.
+/// Runs all commands on three real nodes, and saves the upgrades as an image in `recording`.
 async fn everything(keep: bool, recording: Option<&Path>) -> anyhow::Result<()> {
     let started_at = start_of_command();
-    println!("starting a control plane and four real nodes");
-    let node = |name: &str| {
-        let node = NodeSpec::new(name).kairos_release(release("v4.0.3"));
-        node.can_fall_back()
-    };
-    let specs = [
-        node("control-plane").control_plane(),
-        node("worker-1"),
-        node("worker-2"),
-        node("worker-3"),
-    ];
-    let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await?;
+    println!("starting a control plane and three real nodes");
+    let [server, first, second] = story::NODES.map(|name| {
+        NodeSpec::new(name)
+            .kairos_release(release(story::OLD))
+            .runs_watchdog()
+    });
+    let specs = [server.control_plane(), first, second];
+    let (cluster, nodes) = Cluster::builder()
+        // Otherwise a build waits up to 15 seconds for its volume.
+        .controller_manager_argument("--pvclaimbinder-sync-period=1s")
+        .start_with_nodes(&specs)
+        .await?;
     block_in_place(|| store_images(&nodes))?;
     for number in 1..=VOLUMES {
         let volume = VOLUME.replace("NUMBER", &number.to_string());
@@ -196,27 +199,27 @@ async fn everything(keep: bool, recording: Option<&Path>) -> anyhow::Result<()> 
 
     let kubectl = assets::tool(Tool::Kubectl)?;
     let helm = assets::tool(Tool::Helm)?;
-    let shell = Shell::new(
+    let mut shell = Shell::new(
         started_at,
         &cluster,
         vec![directory_of(&kubectl), directory_of(&helm)],
     )?;
     heading(
         "Install the operator and label the nodes",
-        "Each controller is a Deployment. The node labeller reads each node's Kairos release. Two \
-         workloads run next to them.",
+        "Each controller is a Deployment. The node labeller reads each node's Kairos release.\n\
+         The application web has a replica on each worker, and a database runs on worker-2.",
     );
+    shell.run_quietly(WORKLOADS).await?;
     shell.run(INSTALL).await?;
-    shell
-        .run("kubectl apply -f e2e/src/bin/demo/workloads")
-        .await?;
-    shell.run(LABELED).await?;
+    shell.run_quietly(LABELED).await?;
     shell.run(NODES).await?;
-    shell.run(WORKLOADS_RUN).await?;
+    shell.run_quietly(WORKLOADS_RUN).await?;
 
     let images = nodes.images().clone();
     let last_step = spawn_blocking(move || prepare_last_step(&images));
-    show_upgrade(&shell, &cluster, recording).await?;
+    let summary = story::tell(&shell, &cluster, &nodes, recording).await?;
+    shell.run_quietly(LABELED_AGAIN).await?;
+    shell.run(NODES).await?;
     heading(
         "Run a command on all nodes",
         "A NodeOp runs it with the node's root file system at /host.",
@@ -227,90 +230,45 @@ async fn everything(keep: bool, recording: Option<&Path>) -> anyhow::Result<()> 
         "Build an ISO and download it",
         "An OSArtifact builds it in a Pod, here with a stand-in for AuroraBoot.",
     );
+    shell.run(ENABLE_BUILDS).await?;
     shell.run(BUILD).await?;
     shell.run(BUILT).await?;
     shell.run(ARTIFACT).await?;
     // The demo may run as root, and must not leave root-owned files in the checkout.
-    let shell = Shell {
-        directory: cluster.directory().to_owned(),
-        ..shell
-    };
+    cluster.directory().clone_into(&mut shell.directory);
     shell.run(DOWNLOAD).await?;
+
+    heading("Summary", &summary);
     if !keep {
-        conclude(
-            started_at,
-            &format!(
-                "{KEEP}
-{NEXT_STEPS}"
-            ),
-        );
+        conclude(started_at, &format!("{KEEP}\n{NEXT_STEPS}"));
         return Ok(());
     }
-    let advice = format!(
-        "- Use this cluster from another terminal. It runs until you press Ctrl-C:
-  \
-         export KUBECONFIG={} PATH={}
-\
-         - Its registry has only the stand-ins, so kubectl kairos images finds no releases there.",
-        cluster.kubeconfig().display(),
-        shell.path.display()
-    );
-    conclude(
-        started_at,
-        &format!(
-            "{advice}
-{NEXT_STEPS}"
-        ),
-    );
+    // For automatic updates.
+    block_in_place(|| store_controller(nodes.images(), operator::PLUGIN))?;
+    conclude(started_at, &commands_to_try(&cluster, &shell));
     Ok(tokio::signal::ctrl_c().await?)
 }
 
-/// Shows an upgrade that stops at the node whose new system does not boot, and its repair.
-async fn show_upgrade(
-    shell: &Shell,
-    cluster: &Cluster,
-    recording: Option<&Path>,
-) -> anyhow::Result<()> {
-    heading(
-        "Preview an upgrade",
-        "The preview checks the image on the nodes and shows their order. It changes nothing.",
-    );
-    shell.run(PREVIEW).await?;
-    let samples =
-        availability::sample(cluster, Box::pin(fail_and_repair(shell, recording))).await?;
-    println!("\n{}", availability::summary(&samples)?);
-    shell.run(LABELED_AGAIN).await?;
-    shell.run(NODES).await
-}
+fn commands_to_try(cluster: &Cluster, shell: &Shell) -> String {
+    format!(
+        "\
+This cluster runs until you press Ctrl-C. To use it from another terminal:
+  export KUBECONFIG='{}' PATH='{}':\"$PATH\"
+1. Roll a node back yourself:
+  kubectl kairos rollback worker-2
+2. Install another release that breaks web, and watch the operator roll it back:
+  {}
+3. Install a release that does not boot, and watch the node fall back by itself:
+  {}
 
-async fn fail_and_repair(shell: &Shell, recording: Option<&Path>) -> anyhow::Result<()> {
-    let [mut failure, mut repair] = [Scene::new(), Scene::new()];
-    let show = async |command: &str, scene: &mut Scene| match recording {
-        Some(_) => shell.record(command, scene).await,
-        None => shell.show(command).await,
-    };
-    heading(
-        "Upgrade, with one broken node",
-        &format!(
-            "The new image deliberately does not boot on {UNLUCKY}. That node falls back to its \
-             previous image, and the upgrade stops there."
-        ),
-    );
-    ensure!(show(UPGRADE, &mut failure).await?, "{UPGRADE} failed");
-    let has_succeeded = show(WATCH, &mut failure).await?;
-    ensure!(!has_succeeded, "the new system boots on {UNLUCKY} too");
-    shell.run(STATUS).await?;
-    shell.check_fallback().await?;
-    heading(
-        "Set a fixed image",
-        "The same upgrade gets an image that boots, and completes on all nodes.",
-    );
-    ensure!(show(REPAIR, &mut repair).await?, "{REPAIR} failed");
-    if let Some(path) = recording {
-        fs::write(path, recording::svg(&[failure, repair])?)
-            .with_context(|| format!("failed to write {}", path.display()))?;
-    }
-    Ok(())
+The release {WORKS} works, and the Helm value autoUpdate.enabled=true finds it.
+Build OSArtifacts from {BOOTABLE}. The cluster reaches no other registry,
+and only the cluster reaches this one, so kubectl kairos images finds no releases.",
+        cluster.kubeconfig().display(),
+        shell.tools.display(),
+        upgrade_command(BREAKS_WEB),
+        upgrade_command(DOES_NOT_BOOT),
+    )
 }
 
 /// Returns `true` if a text has the lines of [`FALLBACK`].
@@ -349,27 +307,24 @@ fn conclude(started_at: Instant, next_steps: &str) {
     );
 }
 
-/// Introduces a part of the demo.
-fn heading(title: &str, introduction: &str) {
-    assets::set_progress(Visibility::Hidden);
-    println!("\n== {title} ==\n{introduction}");
-}
-
-/// Serves the images of the controllers, and the Kairos images.
+/// Serves the images of the controllers that upgrades need, and the Kairos images.
 fn store_images(nodes: &RealNodes) -> anyhow::Result<()> {
-    for name in operator::CONTROLLERS {
+    for name in ["nodeop-controller", "upgrade-controller", "node-labeller"] {
         store_controller(nodes.images(), name)?;
     }
-    for (name, version, upgrade) in [
-        (KAIROS, "v4.1.2", Upgrade::FallsBackOn(UNLUCKY)),
-        (FIXED, "v4.1.3", Upgrade::Works),
+    for (version, upgrade) in [
+        (story::OLD, Upgrade::Works),
+        (story::BAD, Upgrade::Works),
+        (story::FIXED, Upgrade::Works),
+        (BREAKS_WEB, Upgrade::Works),
+        (DOES_NOT_BOOT, Upgrade::FallsBack),
+        (WORKS, Upgrade::Works),
     ] {
-        let kairos = images::kairos(nodes.busybox()?, &release(version), upgrade)?
-            // An upgrade checks for these commands, which the automatic fallback needs.
-            .file("bin/systemctl", 0o755, b"")?
-            .file("bin/cksum", 0o755, b"#!/bin/sh\nexec md5sum\n")?
-            .file("bin/curl", 0o755, CURL.as_bytes())?;
-        nodes.images().put(name, kairos)?;
+        let kairos = images::kairos(nodes.busybox()?, &release(version), upgrade)?;
+        let kairos = images::with_watchdog_commands(kairos)?.finish()?;
+        for name in [story::image(version), format!("{MIRROR}/hadron:{version}")] {
+            nodes.images().put_blobs(&name, &kairos)?;
+        }
     }
     let bootable = images::bootable(nodes.busybox()?)?;
     nodes.images().put(BOOTABLE, bootable).map(drop)
@@ -381,123 +336,18 @@ fn store_controller(images: &Store, name: &str) -> anyhow::Result<()> {
     images.put(&name, image).map(drop)
 }
 
+/// Waits until xtask has compiled the binaries that only image builds need.
+fn wait_for_compiler() -> anyhow::Result<()> {
+    let lock = operator::binary("demo")?.with_extension("lock");
+    Ok(File::open(lock)?.lock_shared()?)
+}
+
 /// Prepares what only the OSArtifact build needs, and serves its images.
 fn prepare_last_step(images: &Store) -> anyhow::Result<()> {
     let tools = operator::with_current_buildah(operator::build_tools()?)?.finish()?;
     for name in TOOLS {
         images.put_blobs(name, &tools)?;
     }
-    Ok(())
-}
-
-/// Returns the content of /etc/kairos-release for a Kairos version.
-fn release(version: &str) -> String {
-    format!(
-        "KAIROS_ID=kairos\nKAIROS_FLAVOR=hadron\nKAIROS_FLAVOR_RELEASE=v0.4.0\n\
-         KAIROS_VARIANT=standard\nKAIROS_MODEL=generic\nKAIROS_ARCH=amd64\n\
-         KAIROS_RELEASE={version}\nKAIROS_VERSION={version}\n"
-    )
-}
-
-fn directory_of(binary: &Path) -> PathBuf {
-    binary.parent().unwrap_or(binary).to_owned()
-}
-
-/// Runs commands as users type them.
-struct Shell {
-    started_at: Instant,
-    /// The working directory of the commands.
-    directory: PathBuf,
-    kubeconfig: PathBuf,
-    path: std::ffi::OsString,
-}
-
-impl Shell {
-    /// Searches these directories, the workspace's binaries and the host's for commands.
-    fn new(
-        started_at: Instant,
-        cluster: &Cluster,
-        mut directories: Vec<PathBuf>,
-    ) -> anyhow::Result<Self> {
-        directories.push(directory_of(&operator::binary("demo")?));
-        directories.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
-        Ok(Self {
-            started_at,
-            directory: chart::root(),
-            kubeconfig: cluster.kubeconfig(),
-            path: env::join_paths(directories).context("a directory in PATH has a colon")?,
-        })
-    }
-
-    /// Shows a command and its output. Fails if the command fails.
-    async fn run(&self, command: &str) -> anyhow::Result<()> {
-        let has_succeeded = self.show(command).await?;
-        ensure!(has_succeeded, "{command} failed");
-        Ok(())
-    }
-
-    /// Shows a command and its output, and returns `true` if the command has succeeded.
-    async fn show(&self, command: &str) -> anyhow::Result<bool> {
-        self.prompt(command);
-        let status = self.command(command).status().await;
-        Ok(status.context("failed to start sh")?.success())
-    }
-
-    /// Like [`show`](Self::show), in a terminal that is recorded.
-    async fn record(&self, command: &str, scene: &mut Scene) -> anyhow::Result<bool> {
-        self.prompt(command);
-        let mut child = self
-            .command(&recording::in_terminal(command))
-            // At the end of its input, `script` would type Ctrl-D.
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .context("failed to start sh")?;
-        let output = child.stdout.take().context("sh has no output")?;
-        scene.record(command, output).await?;
-        Ok(child.wait().await?.success())
-    }
-
-    fn prompt(&self, command: &str) {
-        let elapsed = self.started_at.elapsed().as_secs_f64();
-        println!("\n{elapsed:>6.1} s  $ {command}");
-    }
-
-    /// Fails unless the upgrade has stopped as in the README's recording.
-    async fn check_fallback(&self) -> anyhow::Result<()> {
-        let output = self.command(STATUS).output().await;
-        let output = output.context("failed to start sh")?.stdout;
-        ensure!(
-            shows_fallback(&String::from_utf8_lossy(&output)),
-            "`{STATUS}` printed no lines with {FALLBACK:?}"
-        );
-        Ok(())
-    }
-
-    fn command(&self, line: &str) -> Command {
-        // The demo without root does not download kubectl, so call the plugin directly.
-        let line = line.replace("kubectl kairos", "kubectl-kairos");
-        let mut command = Command::new("sh");
-        command
-            .args(["-c", &line])
-            .current_dir(&self.directory)
-            .env("KUBECONFIG", &self.kubeconfig)
-            .env("PATH", &self.path)
-            .stdin(Stdio::null())
-            .kill_on_drop(true);
-        command
-    }
-}
-
-/// If this fails, run `cargo xtask demo --record docs/demo.svg`.
-#[test]
-fn recording_shows_demo_within_25_seconds() {
-    let svg = include_str!("../../../../docs/demo.svg");
-    let (failure, repair) = svg.split_once(REPAIR).unwrap();
-    assert!(failure.contains(UPGRADE) && failure.contains(WATCH));
-    assert!(shows_fallback(failure) && !shows_fallback(repair));
-    assert!(repair.contains("4 of 4 nodes done"));
-    let (_, animation) = svg.split_once("animation:play ").unwrap();
-    let (seconds, _) = animation.split_once('s').unwrap();
-    assert!(seconds.parse::<f64>().unwrap() <= 25.0);
+    wait_for_compiler()?;
+    store_controller(images, "artifact-controller")
 }

@@ -1,6 +1,12 @@
 nodeop:
-  # The node of this controller is upgraded last, and the broken image is to stop at worker-1.
-  nodeSelector: {kubernetes.io/hostname: worker-3}
+  # The node of this controller is upgraded last, and the bad release is to stop at worker-1.
+  nodeSelector: {kubernetes.io/hostname: worker-2}
 artifact:
+  # The last step switches this controller on. Until then, it is still being compiled.
+  enabled: false
   # The registry of this cluster has no TLS.
   allowInsecureRegistries: true
+autoUpdate:
+  # For the cluster that --keep leaves. Pods know the registry only by its address.
+  mirror: http://10.99.0.1:5000/kairos
+  schedule: "* * * * *"
