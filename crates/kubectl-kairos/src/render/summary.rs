@@ -18,6 +18,10 @@ const MAX_NAMES: usize = 8;
 pub(crate) fn groups(operation: &Operation) -> Vec<String> {
     let mut groups: BTreeMap<(Severity, &str, &str), Vec<&str>> = BTreeMap::new();
     for (name, node) in &operation.status.node_statuses {
+        // An upgrade lists the failed nodes of its previous attempt as Pending.
+        if node.phase == NodePhase::Pending {
+            continue;
+        }
         let (severity, word) = node_state(node);
         let message = node_message(node);
         groups
@@ -116,6 +120,16 @@ mod tests {
         let lines = plain(&groups(&stopped));
         let expected = "1 node Failed (worker-1)\n2 not started";
         assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn pending_node_is_counted_once() {
+        let nodes = [
+            ("a".to_owned(), node("Failed", "")),
+            ("b".to_owned(), api_types::nodeop::NodeStatus::default()),
+        ];
+        let lines = plain(&groups(&operation("Failed", &nodes)));
+        assert_eq!(lines, "1 node Failed (a)\n1 not started");
     }
 
     #[test]
