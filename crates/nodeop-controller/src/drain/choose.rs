@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use super::facts::Facts;
 use super::pdb;
 use super::pod::{RemainingPod, describe_pods, pvc_names};
-use super::rules::{Action, Rule};
+use super::rules::{PodAction, Rule};
 use crate::workloads::pods::{is_available, is_late, runs_to_completion};
 use crate::workloads::workload::{ReadyCounts, Workload};
 
@@ -59,8 +59,10 @@ pub(super) fn choose(pods: Vec<Pod>, facts: &Facts<'_>) -> PodChoice {
                 .staying_pdbs
                 .extend(losses.iter().map(|loss| pdb::full_name(loss.pdb)));
             count_if_ready(&mut choice.staying_ready, &pod);
-            choice.evicts_pinned |=
-                matches!(rule.action(), Action::Evict | Action::EvictInSecondWave);
+            choice.evicts_pinned |= matches!(
+                rule.action(),
+                PodAction::Evict | PodAction::EvictInSecondWave
+            );
         }
         if pdb::is_protected(&facts.constraints.pdbs, &pod) {
             choice.protected.extend(Workload::for_pod(&pod));
@@ -82,26 +84,26 @@ impl PodChoice {
     fn add(&mut self, pod: Pod, rule: Rule, facts: &Facts<'_>) {
         let why = rule.explain(&pod, facts).unwrap_or_default();
         match rule.action() {
-            Action::LeaveToReboot | Action::RestartInPlace if facts.target.reboots => {
+            PodAction::LeaveToReboot | PodAction::RestartInPlace if facts.target.reboots => {
                 self.keep(&pod, rule, why, facts);
             }
             // Without a reboot, nothing happens to a Pod that stays.
-            Action::LeaveToReboot | Action::RestartInPlace | Action::Ignore => {}
-            Action::AwaitEnd => self.ending.push(RemainingPod {
+            PodAction::LeaveToReboot | PodAction::RestartInPlace | PodAction::Ignore => {}
+            PodAction::AwaitEnd => self.ending.push(RemainingPod {
                 is_blocked: rule == Rule::Unreadable || is_late(&pod, facts.target.now),
                 ..RemainingPod::new(&pod, why)
             }),
-            Action::FailNode => self.forbidden.push(RemainingPod::blocked(&pod, why)),
-            Action::FailNodeOrEvict => {
+            PodAction::FailNode => self.forbidden.push(RemainingPod::blocked(&pod, why)),
+            PodAction::FailNodeOrEvict => {
                 self.always_denied.push(RemainingPod::blocked(&pod, why));
                 self.add_eviction(pod, rule);
             }
-            Action::AwaitReplacement => {
+            PodAction::AwaitReplacement => {
                 count_if_ready(&mut self.leaving_ready, &pod);
                 let left = RemainingPod::new(&pod, why);
                 self.last_ready.push((pod, left));
             }
-            Action::Evict | Action::EvictInSecondWave => {
+            PodAction::Evict | PodAction::EvictInSecondWave => {
                 self.awaits_job |= pdb::keeps_until_finished(&facts.constraints.pdbs, &pod);
                 self.add_eviction(pod, rule);
             }

@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use super::pdb;
 use super::plan::DrainPlan;
 use super::pod::{RemainingPod, describe_pods};
-use super::rules::{Action, Rule};
+use super::rules::{PodAction, Rule};
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{MAX_MESSAGE_BYTES, StepOutcome};
@@ -68,7 +68,10 @@ enum Stage {
 
 impl Stage {
     fn for_pod(pod: &Pod, rule: Rule) -> Self {
-        match (rule.action() == Action::EvictInSecondWave, is_critical(pod)) {
+        match (
+            rule.action() == PodAction::EvictInSecondWave,
+            is_critical(pod),
+        ) {
             (false, false) => Self::Movable,
             (false, true) => Self::MovableCritical,
             (true, false) => Self::Pinned,

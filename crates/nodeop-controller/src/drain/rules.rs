@@ -76,7 +76,7 @@ pub(super) enum Rule {
 
 /// What a drain does with a Pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum PodAction {
     Ignore,
     /// Waits until the Pod is gone.
     AwaitEnd,
@@ -193,21 +193,21 @@ impl Rule {
         }
     }
 
-    pub(super) fn action(self) -> Action {
+    pub(super) fn action(self) -> PodAction {
         match self {
-            Self::Exempt | Self::Own => Action::Ignore,
-            Self::Unreadable | Self::Terminating => Action::AwaitEnd,
-            Self::StuckTerminating | Self::BrokenAndDenied => Action::LeaveToReboot,
+            Self::Exempt | Self::Own => PodAction::Ignore,
+            Self::Unreadable | Self::Terminating => PodAction::AwaitEnd,
+            Self::StuckTerminating | Self::BrokenAndDenied => PodAction::LeaveToReboot,
             Self::Returns | Self::KeptByOption | Self::NeverEvictable | Self::Pinned => {
-                Action::RestartInPlace
+                PodAction::RestartInPlace
             }
-            Self::Forbidden => Action::FailNode,
-            Self::AlwaysDenied => Action::FailNodeOrEvict,
-            Self::LastReady => Action::AwaitReplacement,
+            Self::Forbidden => PodAction::FailNode,
+            Self::AlwaysDenied => PodAction::FailNodeOrEvict,
+            Self::LastReady => PodAction::AwaitReplacement,
             // A switchover lasts only seconds, and the new primary serves the replacements.
-            Self::Movable | Self::HandsOver => Action::Evict,
+            Self::Movable | Self::HandsOver => PodAction::Evict,
             Self::OperatorDecides | Self::FreesVolume | Self::SpareReplica => {
-                Action::EvictInSecondWave
+                PodAction::EvictInSecondWave
             }
         }
     }

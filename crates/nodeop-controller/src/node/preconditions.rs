@@ -29,7 +29,7 @@ const MAX_AGE: Duration = Duration::from_secs(2);
 
 /// An action that cannot be undone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
+pub(crate) enum NodeAction {
     /// Creating the Job that runs the command.
     Command,
     /// Creating the Pod that reboots the node.
@@ -86,7 +86,7 @@ pub(crate) async fn check(
     pass: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
-    action: Action,
+    action: NodeAction,
 ) -> Result<Check> {
     let started = Instant::now();
     let node = match check_cluster(pass, name, entry, action).await? {
@@ -102,7 +102,7 @@ pub(crate) async fn check(
     };
     // Only the Job needs a dry run. The controller creates the reboot Pod itself, so it sees a
     // rejection at once.
-    if action == Action::Command
+    if action == NodeAction::Command
         && let Some(why) = admission::dry_run(pass, name).await?
     {
         return Ok(Check::Failed(Unmet::PodRejected(why)));
@@ -121,7 +121,7 @@ async fn check_cluster(
     pass: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
-    action: Action,
+    action: NodeAction,
 ) -> Result<Check> {
     let spec = &pass.node_op.spec;
     let failed = |unmet| Ok(Check::Failed(unmet));
@@ -142,7 +142,7 @@ async fn check_cluster(
         None => {}
         // As with `spec.paused` of the NodeOp, a node that is already claimed still runs its
         // command.
-        Some(Hold::Paused) if action == Action::Command && entry.claim_time.is_some() => {}
+        Some(Hold::Paused) if action == NodeAction::Command && entry.claim_time.is_some() => {}
         Some(hold) => return failed(Unmet::Upgrade(hold)),
     }
 
@@ -150,7 +150,7 @@ async fn check_cluster(
     if let Some(other) = &jobs.running {
         return failed(Unmet::OtherOperation(other.clone()));
     }
-    if action == Action::Command && jobs.has_preflight_expired(entry, &node) {
+    if action == NodeAction::Command && jobs.has_preflight_expired(entry, &node) {
         return failed(Unmet::PreflightExpired);
     }
 
@@ -179,12 +179,12 @@ fn check_node(
     pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
-    action: Action,
+    action: NodeAction,
 ) -> Option<Unmet> {
-    if action == Action::Reboot && has_rebooted(node, entry) {
+    if action == NodeAction::Reboot && has_rebooted(node, entry) {
         return Some(Unmet::AlreadyRebooted);
     }
-    if action == Action::Reboot && pass.node_op.spec.paused {
+    if action == NodeAction::Reboot && pass.node_op.spec.paused {
         return Some(Unmet::Paused);
     }
     if is_protected(node) {

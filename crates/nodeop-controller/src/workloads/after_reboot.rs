@@ -46,7 +46,7 @@ const SHORT_SOAK_SECONDS: i64 = 60;
 
 /// What a rebooted node does about its workloads.
 #[derive(Debug)]
-pub(super) enum Action<'a> {
+pub(super) enum WorkloadAction<'a> {
     /// This workload is not back yet.
     Wait(&'a MissingReplicas),
     /// All workloads are back for the first time, and the soak starts.
@@ -102,7 +102,7 @@ impl Wait {
         mut self,
         counts: &'a WorkloadCounts,
         situation: &Situation<'a>,
-    ) -> (Self, Action<'a>) {
+    ) -> (Self, WorkloadAction<'a>) {
         self.update_timer(counts, situation);
         let action = match counts.missing_replicas.first() {
             None => self.watch(counts, situation),
@@ -166,15 +166,15 @@ impl Wait {
         self.state.next_check_time = None;
     }
 
-    fn wait_for<'a>(&mut self, missing: &'a MissingReplicas) -> Action<'a> {
+    fn wait_for<'a>(&mut self, missing: &'a MissingReplicas) -> WorkloadAction<'a> {
         self.state.waiting_for = Some(missing.workload.to_string());
         self.state.next_check_time = None;
-        Action::Wait(missing)
+        WorkloadAction::Wait(missing)
     }
 
     /// Schedules the next count after one that has found nothing missing. There is none if the soak
     /// is over.
-    fn watch<'a>(&mut self, counts: &WorkloadCounts, situation: &Situation<'_>) -> Action<'a> {
+    fn watch<'a>(&mut self, counts: &WorkloadCounts, situation: &Situation<'_>) -> WorkloadAction<'a> {
         let now = situation.now;
         let mut remaining = situation.min_ready.saturating_sub(self.soak_duration(now));
         // Pods on this node may crash, and an operator or an upgraded control plane may be about to
@@ -187,8 +187,8 @@ impl Wait {
         }
         let next_check = now.checked_add(remaining.min(CHECK_INTERVAL));
         let (phase, action) = match self.state.phase {
-            Phase::Returning => (Phase::Watching, Action::Returned),
-            phase @ (Phase::Watching | Phase::WatchingOwnPods) => (phase, Action::Watch),
+            Phase::Returning => (Phase::Watching, WorkloadAction::Returned),
+            phase @ (Phase::Watching | Phase::WatchingOwnPods) => (phase, WorkloadAction::Watch),
         };
         self.state = WorkloadWait {
             phase,
@@ -207,21 +207,21 @@ impl Wait {
         first: &'a MissingReplicas,
         counts: &'a WorkloadCounts,
         situation: &Situation<'a>,
-    ) -> Action<'a> {
+    ) -> WorkloadAction<'a> {
         let missing_replicas = || counts.missing_replicas.iter();
         let (daemon_sets, others): (Vec<_>, Vec<_>) = missing_replicas()
             .filter_map(|missing| against_this_node(missing, situation))
             .partition(|(missing, _)| missing.workload.is_daemon_set());
         if !daemon_sets.is_empty() {
-            Action::FailThisNode(daemon_sets)
+            WorkloadAction::FailThisNode(daemon_sets)
         } else if let Some(node) = situation.next_repair {
             self.wait_for(first);
-            Action::RepairFirst(node)
+            WorkloadAction::RepairFirst(node)
         } else if !others.is_empty() {
-            Action::FailThisNode(others)
+            WorkloadAction::FailThisNode(others)
         } else if missing_replicas().any(MissingReplicas::is_unready_on_upgraded_node) {
             self.start_over(Phase::WatchingOwnPods);
-            Action::FailUpgradedNodes
+            WorkloadAction::FailUpgradedNodes
         } else if situation.capacity == Capacity::NodeInProgress
             && let Some(missing) = missing_replicas().find(|missing| missing.pods.unscheduled > 0)
         {
@@ -231,7 +231,7 @@ impl Wait {
             self.wait_for(missing)
         } else {
             self.start_over(Phase::Watching);
-            Action::Warn
+            WorkloadAction::Warn
         }
     }
 

@@ -94,7 +94,7 @@ pub(super) struct Situation<'a> {
 
 /// What a draining node does about its replacements.
 #[derive(Debug)]
-pub(super) enum Action<'a> {
+pub(super) enum ReplacementAction<'a> {
     /// No replacement keeps the drain or the command from continuing.
     Proceed,
     /// It is not known yet where a replacement for this workload will run.
@@ -164,30 +164,30 @@ impl Wait {
         mut self,
         counts: &'a WorkloadCounts,
         situation: &Situation<'a>,
-    ) -> (Self, Action<'a>) {
+    ) -> (Self, ReplacementAction<'a>) {
         self.timer
             .credit_progress(&mut self.state.most_ready, counts);
         if self.state.phase == Phase::Scheduling
             && let Some(workload) = unscheduled(counts)
         {
             self.state.waiting_for = Some(workload.to_string());
-            return (self, Action::AwaitScheduling(workload));
+            return (self, ReplacementAction::AwaitScheduling(workload));
         }
 
         let failing = failing(counts, situation, self.state.last_ready_time.as_ref());
         let Some(&first) = failing.first() else {
             self.proceed(counts, situation);
-            return (self, Action::Proceed);
+            return (self, ReplacementAction::Proceed);
         };
         self.state.phase = Phase::Starting;
         self.state.waiting_for = Some(first.workload.to_string());
         self.state.next_check_time = None;
         let action = if !self.timer.has_expired() {
-            Action::AwaitReady(first)
+            ReplacementAction::AwaitReady(first)
         } else if let Some(node) = situation.next_repair {
-            Action::RepairFirst(node)
+            ReplacementAction::RepairFirst(node)
         } else {
-            Action::FailUpgradedNodes(failing)
+            ReplacementAction::FailUpgradedNodes(failing)
         };
         (self, action)
     }

@@ -5,7 +5,7 @@ use api_types::nodeop::{NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::Result;
 
-use super::before_command::{Action, DrainState, Situation, Wait, releases_second_wave};
+use super::before_command::{ReplacementAction, DrainState, Situation, Wait, releases_second_wave};
 use super::counts::{MissingReplicas, WorkloadCounts};
 use super::pods::Runs;
 use super::record::RecordedWorkloads;
@@ -79,11 +79,11 @@ pub(crate) async fn advance(
     let (wait, action) = wait.next(&counts, &situation);
     store(pass, node, entry, wait);
     Ok(match action {
-        Action::Proceed => Outcome::Proceed,
-        Action::AwaitScheduling(workload) => Outcome::Wait(scheduling_message(workload)),
-        Action::AwaitReady(missing) => Outcome::Wait(starting_message(missing)),
-        Action::RepairFirst(other) => Outcome::YieldTo(other.to_owned()),
-        Action::FailUpgradedNodes(missing_replicas) => {
+        ReplacementAction::Proceed => Outcome::Proceed,
+        ReplacementAction::AwaitScheduling(workload) => Outcome::Wait(scheduling_message(workload)),
+        ReplacementAction::AwaitReady(missing) => Outcome::Wait(starting_message(missing)),
+        ReplacementAction::RepairFirst(other) => Outcome::YieldTo(other.to_owned()),
+        ReplacementAction::FailUpgradedNodes(missing_replicas) => {
             fail_nodes::fail_upgraded_nodes(pass, &record, &missing_replicas).await?;
             Outcome::Release
         }
@@ -109,9 +109,9 @@ pub(crate) async fn poll(
     let (next, action) = wait.clone().next(&counts, &situation);
     let message = match action {
         _ if next.state.phase != wait.state.phase => return Ok(None),
-        Action::AwaitScheduling(workload) => scheduling_message(workload),
-        Action::AwaitReady(missing) => starting_message(missing),
-        Action::Proceed | Action::RepairFirst(_) | Action::FailUpgradedNodes(_) => return Ok(None),
+        ReplacementAction::AwaitScheduling(workload) => scheduling_message(workload),
+        ReplacementAction::AwaitReady(missing) => starting_message(missing),
+        ReplacementAction::Proceed | ReplacementAction::RepairFirst(_) | ReplacementAction::FailUpgradedNodes(_) => return Ok(None),
     };
     store(pass, node, entry, next);
     Ok(Some(message))

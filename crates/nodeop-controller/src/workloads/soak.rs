@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_runtime::api::Result;
 
-use super::after_reboot::{Action, Cluster, Wait};
+use super::after_reboot::{WorkloadAction, Cluster, Wait};
 use super::counts::MissingReplicas;
 use super::pods::Runs;
 use super::record::RecordedWorkloads;
@@ -105,7 +105,7 @@ async fn check_workloads(
     if wait.state.waiting_for.is_some() && !wait.timer.has_expired() {
         let awaited = record.only_named(wait.state.waiting_for.as_deref());
         let counts = read::count_workloads(pass, node, &awaited, &runs, matters).await?;
-        if let (next, Action::Wait(missing)) = wait.clone().next(&counts, &situation) {
+        if let (next, WorkloadAction::Wait(missing)) = wait.clone().next(&counts, &situation) {
             store(pass, node, entry, next);
             return Ok(Some(waiting_for(missing)));
         }
@@ -114,7 +114,7 @@ async fn check_workloads(
     let (next, action) = wait.next(&counts, &situation);
     let missing_replicas: Vec<&MissingReplicas> = counts.missing_replicas.iter().collect();
     // This comes before the state is stored, so that the action is repeated if a request fails.
-    if matches!(action, Action::FailThisNode(_) | Action::FailUpgradedNodes) {
+    if matches!(action, WorkloadAction::FailThisNode(_) | WorkloadAction::FailUpgradedNodes) {
         fail_nodes::fail_upgraded_nodes(pass, &record, &missing_replicas).await?;
     }
     store(pass, node, entry, next);
@@ -128,20 +128,20 @@ async fn act(
     entry: &mut NodeStatus,
     record: &RecordedWorkloads,
     missing_replicas: &[&MissingReplicas],
-    action: Action<'_>,
+    action: WorkloadAction<'_>,
 ) -> Result<Option<StepOutcome>> {
     let explanation = match action {
-        Action::Wait(missing) => return Ok(Some(waiting_for(missing))),
-        Action::Returned => {
+        WorkloadAction::Wait(missing) => return Ok(Some(waiting_for(missing))),
+        WorkloadAction::Returned => {
             warn(entry, record, None);
             return Ok(None);
         }
-        Action::Watch => return Ok(None),
-        Action::FailThisNode(evidence) => {
+        WorkloadAction::Watch => return Ok(None),
+        WorkloadAction::FailThisNode(evidence) => {
             let failure = fail_nodes::failure(pass.node_op, name(node), entry, &evidence);
             return Ok(Some(failure));
         }
-        Action::RepairFirst(other) => {
+        WorkloadAction::RepairFirst(other) => {
             let workloads = record.only(missing_replicas.iter().map(|missing| &missing.workload));
             let heir = fail_nodes::add_to_record(pass, other, workloads).await?;
             if heir.is_none() {
@@ -150,8 +150,8 @@ async fn act(
             entry.workloads = None;
             format!("They are checked again after the repair of {other}.")
         }
-        Action::FailUpgradedNodes => "The nodes with these Pods have failed.".to_owned(),
-        Action::Warn => {
+        WorkloadAction::FailUpgradedNodes => "The nodes with these Pods have failed.".to_owned(),
+        WorkloadAction::Warn => {
             "Nothing points to a rebooted node as the cause. Check their Pods.".to_owned()
         }
     };

@@ -113,14 +113,14 @@ fn documented_table_matches_rules() {
         })
         .collect();
     let describe = |action| match action {
-        Action::Ignore => "Ignores it.",
-        Action::AwaitEnd => "Waits until it is gone.",
-        Action::LeaveToReboot => "Leaves it to the reboot.",
-        Action::RestartInPlace => "Lets it restart in place.",
-        Action::FailNode | Action::FailNodeOrEvict => "Fails the node before its cordon.",
-        Action::AwaitReplacement => "Evicts it when a replacement is Ready.",
-        Action::Evict => "Evicts it.",
-        Action::EvictInSecondWave => "Evicts it in the second wave.",
+        PodAction::Ignore => "Ignores it.",
+        PodAction::AwaitEnd => "Waits until it is gone.",
+        PodAction::LeaveToReboot => "Leaves it to the reboot.",
+        PodAction::RestartInPlace => "Lets it restart in place.",
+        PodAction::FailNode | PodAction::FailNodeOrEvict => "Fails the node before its cordon.",
+        PodAction::AwaitReplacement => "Evicts it when a replacement is Ready.",
+        PodAction::Evict => "Evicts it.",
+        PodAction::EvictInSecondWave => "Evicts it in the second wave.",
     };
     let expected: Vec<[String; 4]> = Rule::iter()
         .map(|rule| {

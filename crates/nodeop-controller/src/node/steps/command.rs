@@ -18,7 +18,7 @@ use super::fallback::await_fallback;
 use super::pods::{self, MIN_AGE};
 use super::verify::after_verification;
 use crate::annotations::{claims, marks};
-use crate::node::preconditions::{self, Action, Check};
+use crate::node::preconditions::{self, NodeAction, Check};
 use crate::objects::{self, job_name};
 use crate::observe::admission::explain_rejection;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -55,7 +55,7 @@ pub(super) async fn starting(
     let is_late = time_in_step(pass, entry).as_secs() >= JOB_CREATION_SECONDS;
     if !is_late && !pass.is_replaced && !pass.is_window_closed() {
         if pass.node_op.spec.disrupts() {
-            let check = preconditions::check(pass, &name, entry, Action::Command).await?;
+            let check = preconditions::check(pass, &name, entry, NodeAction::Command).await?;
             if let Check::Passed { node, .. } = check {
                 return create_job(pass, &node, entry).await;
             }

@@ -18,7 +18,7 @@ use crate::annotations::marks;
 use crate::drain::{self, Drain, DrainPlan, Waves};
 use crate::health::Health;
 use crate::node::control_plane;
-use crate::node::preconditions::{self, Action, Check, Unmet};
+use crate::node::preconditions::{self, NodeAction, Check, Unmet};
 use crate::observe::admission;
 use crate::observe::capacity::other_nodes_not_ready;
 use crate::observe::owning_upgrade::Hold;
@@ -57,7 +57,7 @@ pub(super) async fn draining(
     }
 
     let (replacements_outcome, otherwise) =
-        match satisfy_preconditions(pass, &name, entry, Action::Command).await? {
+        match satisfy_preconditions(pass, &name, entry, NodeAction::Command).await? {
             Preparation::Done(live) => (
                 replacements::advance(pass, &live, entry, DrainState::Done).await?,
                 StepOutcome::Next(NodeStep::Starting),
@@ -153,7 +153,7 @@ pub(super) async fn satisfy_preconditions(
     pass: &ReconcileContext<'_>,
     name: &str,
     entry: &mut NodeStatus,
-    action: Action,
+    action: NodeAction,
 ) -> Result<Preparation> {
     for _ in 0..MAX_CHECKS {
         let unmet = match preconditions::check(pass, name, entry, action).await? {
@@ -172,7 +172,7 @@ pub(super) async fn satisfy_preconditions(
         };
         // A wait that an administrator has requested has no deadline, and any reboot in the
         // meantime starts the new system. So mark the node now.
-        if action == Action::Reboot && is_requested && pass.nodes.get(name).is_some_and(is_unmarked)
+        if action == NodeAction::Reboot && is_requested && pass.nodes.get(name).is_some_and(is_unmarked)
         {
             marks::set(pass.context, pass.node_op, name, entry).await?;
         }
@@ -192,7 +192,7 @@ pub(super) async fn satisfy_preconditions(
             | Unmet::OtherOperation(_)
             | Unmet::EarlierNode(_)
             | Unmet::Upgrade(_)
-                if action == Action::Command =>
+                if action == NodeAction::Command =>
             {
                 Some(give_up_slot(pass, name, entry, NodeStep::Waiting).await?)
             }
@@ -252,9 +252,9 @@ async fn claim(
     pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
-    action: Action,
+    action: NodeAction,
 ) -> Result<Option<StepOutcome>> {
-    if action == Action::Command && claimed_by(node).is_none() {
+    if action == NodeAction::Command && claimed_by(node).is_none() {
         return claim_first(pass, node, entry).await;
     }
     write_claim(pass, node, entry, RecordChange::Keep)
@@ -358,7 +358,7 @@ async fn evict(
     node: &Node,
     entry: &mut NodeStatus,
     plan: DrainPlan,
-    action: Action,
+    action: NodeAction,
 ) -> Result<Drain> {
     entry.claim_time.get_or_insert(Time(pass.now));
     match plan.waiting_pods() {
@@ -369,7 +369,7 @@ async fn evict(
         entry.reason,
         Some(NodeReason::Draining | NodeReason::DrainBlocked | NodeReason::WorkloadsNotReady)
     );
-    let waves = if action == Action::Command && replacements::hold_second_wave(pass, node, entry) {
+    let waves = if action == NodeAction::Command && replacements::hold_second_wave(pass, node, entry) {
         Waves::FirstOnly
     } else {
         Waves::Both

@@ -12,7 +12,7 @@ use crate::annotations::claims::{self, NodeEvent};
 use crate::cleanup;
 use crate::drain;
 use crate::node::control_plane;
-use crate::node::preconditions::{self, Action, Check, Unmet, has_rebooted};
+use crate::node::preconditions::{self, NodeAction, Check, Unmet, has_rebooted};
 use crate::objects::{RebootDeadline, reboot_pod, reboot_pod_name};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, set_warning, warning};
@@ -29,7 +29,7 @@ pub(super) async fn awaiting_reboot(
     if pass.is_replaced {
         return Ok(replaced("after its command, so the node was not rebooted"));
     }
-    match satisfy_preconditions(pass, &name, entry, Action::Reboot).await? {
+    match satisfy_preconditions(pass, &name, entry, NodeAction::Reboot).await? {
         Preparation::Done(_) => {}
         // After the command, the advice that matters is not to reboot the node.
         Preparation::Evicting(_, mut drain) => {
@@ -137,7 +137,7 @@ async fn withdraw_unless_safe(
     if !is_late && warning(entry, NodeReason::RebootRequestFailed).is_none() {
         return Ok(());
     }
-    match preconditions::check(pass, name, entry, Action::Reboot).await {
+    match preconditions::check(pass, name, entry, NodeAction::Reboot).await {
         Ok(
             Check::Passed { .. }
             | Check::Failed(Unmet::NodeGone | Unmet::AlreadyRebooted | Unmet::NodeNotReady(_)),
@@ -162,7 +162,7 @@ async fn create_reboot_pod(
     // Read the clock before the check, so that no request lies between the check and the creation
     // of the Pod.
     let clock_lead = control_plane::clock_lead(pass.context, &name).await?;
-    let kept_pods = match preconditions::check(pass, &name, entry, Action::Reboot).await? {
+    let kept_pods = match preconditions::check(pass, &name, entry, NodeAction::Reboot).await? {
         Check::Passed { kept_pods, .. } => kept_pods,
         Check::Failed(Unmet::AlreadyRebooted) => return Ok(rebooted(entry)),
         // An earlier Pod may have rebooted the node and been deleted since.

@@ -64,17 +64,17 @@ impl Timeline {
             .add(&as_read(&json!({"metadata": {"uid": "1"}})));
         let action;
         (self.wait, action) = self.wait.clone().next(&counts, &situation);
-        if matches!(action, Action::Returned | Action::Watch) {
+        if matches!(action, WorkloadAction::Returned | WorkloadAction::Watch) {
             self.wait.soak_start.get_or_insert(at(second));
         }
         let action = match action {
-            Action::Wait(_) => "wait",
-            Action::Returned => "returned",
-            Action::Watch => "watch",
-            Action::RepairFirst(_) => "repair",
-            Action::FailThisNode(_) => "fail",
-            Action::FailUpgradedNodes => "fail others",
-            Action::Warn => "warn",
+            WorkloadAction::Wait(_) => "wait",
+            WorkloadAction::Returned => "returned",
+            WorkloadAction::Watch => "watch",
+            WorkloadAction::RepairFirst(_) => "repair",
+            WorkloadAction::FailThisNode(_) => "fail",
+            WorkloadAction::FailUpgradedNodes => "fail others",
+            WorkloadAction::Warn => "warn",
         };
         self.waiting_since = (action == "wait").then_some(second);
         (

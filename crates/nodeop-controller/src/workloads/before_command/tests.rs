@@ -60,16 +60,16 @@ impl Timeline {
         };
         self.wait = self.wait.clone().resume(&situation);
         let counts = counts(missing_replicas, Wait::matters);
-        let mut action = Action::Proceed;
+        let mut action = ReplacementAction::Proceed;
         if self.wait.needs_counts(situation.now) {
             (self.wait, action) = self.wait.clone().next(&counts, &situation);
         }
         let action = match action {
-            Action::Proceed => "proceed",
-            Action::AwaitScheduling(_) => "schedule",
-            Action::AwaitReady(_) => "wait",
-            Action::RepairFirst(_) => "repair",
-            Action::FailUpgradedNodes(_) => "fail others",
+            ReplacementAction::Proceed => "proceed",
+            ReplacementAction::AwaitScheduling(_) => "schedule",
+            ReplacementAction::AwaitReady(_) => "wait",
+            ReplacementAction::RepairFirst(_) => "repair",
+            ReplacementAction::FailUpgradedNodes(_) => "fail others",
         };
         self.waiting_since = (action != "proceed").then_some(second);
         let Wait { state, timer } = &self.wait;
