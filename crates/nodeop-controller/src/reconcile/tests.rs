@@ -36,7 +36,8 @@ use api_types::names::{
 use operator_runtime::conditions;
 use serde_json::{Value, json};
 
-use api_types::nodeop::{NodeReason, Phase};
+use api_types::nodeop::{NodePhase, NodeReason, NodeStatus, NodeStep, Phase};
+use kube::ResourceExt as _;
 
 use self::apps::*;
 use self::fixtures::*;

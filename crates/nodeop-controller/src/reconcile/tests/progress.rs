@@ -1,6 +1,7 @@
 //! G6: every wait ends.
 
 use super::*;
+use crate::state::entry::StepOutcome;
 
 #[tokio::test(start_paused = true)]
 async fn abandoned_job_does_not_hold_later_operations() {
