@@ -23,13 +23,12 @@ use operator_runtime::api::Result;
 use operator_runtime::reconcile::Next;
 use tokio::sync::{Mutex, OnceCell};
 
-use self::nodes::{Entries, Errors};
+use self::nodes::{Acted, Entries, Errors};
 use self::store::{AfterPass, CONFLICT};
 use crate::annotations::claims::Owner;
 use crate::cleanup;
 use crate::context::{Context, WatchedNodeOp};
 use crate::node::recheck;
-use crate::node::steps::uncordon_last_nodes;
 use crate::observe::admission::explain_error;
 use crate::observe::other_operations::OtherOperations;
 use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
@@ -37,7 +36,6 @@ use crate::rollout::selection::{self, Selection, View};
 use crate::rollout::{after_last_node, gates, new_nodes, preview, status, validate};
 use crate::state::blocker::Blocker;
 use crate::state::entry::is_in_progress;
-use crate::state::image;
 use crate::state::observed::annotation;
 use crate::state::requeue::{Outcome, after_pass, requeue};
 use crate::state::timeouts::ObservedTime;
@@ -69,7 +67,7 @@ async fn run_pass(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     } else if status::is_terminal(node_op) && !finished::has_new_nodes(context, node_op) {
         finished::clean_up(context, node_op).await
     } else {
-        let advanced = advance(context, node_op).await;
+        let advanced = Box::pin(advance(context, node_op)).await;
         store::report_rejection(context, node_op, advanced).await
     }
 }
@@ -92,14 +90,13 @@ async fn advance(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     }
 
     let (pass, entries) = observe(context, node_op, &selector, &before, &mut rollout).await?;
-    let (mut entries, errors) = nodes::reconcile_nodes(&pass, &entries).await;
-    uncordon_last_nodes(&pass, &mut entries).await?;
-    let decision = decide(&pass, &selector, &entries, rollout).await?;
+    let mut acted = nodes::act(&pass, entries).await?;
+    let decision = decide(&pass, &selector, &acted.entries, rollout).await?;
     if lacks_finalizer && !decision.selection.start.is_empty() {
         return store::add_finalizer(context, node_op).await;
     }
-    nodes::apply_selection(&pass, &decision.selection, &mut entries).await?;
-    update_status(&pass, &before, entries, decision, &errors).await
+    nodes::apply_selection(&pass, &decision.selection, &mut acted.entries).await?;
+    update_status(&pass, &before, acted, decision).await
 }
 
 /// Returns what the pass works with: its context, and the entries of the status, in which the nodes
@@ -140,8 +137,6 @@ async fn observe<'a>(
             leads_for: SignedDuration::try_from(context.leads_since.elapsed()).unwrap_or_default(),
             outages: context.outages.past(),
         },
-        image: Mutex::new(image::recorded(node_op).cloned()),
-        failed_upgraded_nodes: Mutex::default(),
         pdbs: Mutex::default(),
         volumes: OnceCell::new(),
         pod_events: OnceCell::new(),
@@ -185,9 +180,8 @@ async fn decide(
 async fn update_status(
     pass: &ReconcileContext<'_>,
     before: &NodeOpStatus,
-    entries: Entries,
+    acted: Acted,
     decision: Decision,
-    errors: &Errors,
 ) -> Result<AfterPass> {
     let ReconcileContext {
         context,
@@ -196,17 +190,17 @@ async fn update_status(
         ..
     } = *pass;
     let selection = &decision.selection;
-    let mut after = status::next(node_op, entries, selection, decision.rollout, now);
+    let mut after = status::next(node_op, acted.entries, selection, decision.rollout, now);
     after.preview = decision.preview;
     if before.start_time.is_none() && after.start_time.is_some() {
         after.start_time = Some(Time(selection::start_time(node_op, &pass.nodes, now)));
     }
     after_last_node::record_started_nodes(&node_op.spec, &mut after);
-    after.image.clone_from(&*pass.image.lock().await);
-    if let Some(blocker) = rejection_of_node(errors) {
+    after.image = acted.image;
+    if let Some(blocker) = rejection_of_node(&acted.errors) {
         status::block(&mut after, node_op.metadata.generation, blocker, now);
     }
-    let errors = context.pacing.back_off(&pass.owner.uid, errors);
+    let errors = context.pacing.back_off(&pass.owner.uid, &acted.errors);
     let blocker = selection.blocker.as_ref();
     let outcome = after_pass(&node_op.spec, before, &after, blocker, errors.as_ref(), now);
     let entries = after.node_statuses.len();

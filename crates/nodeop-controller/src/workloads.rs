@@ -13,7 +13,8 @@
 //! 1. Load the wait's state and its `timer` from the node's entry in the status.
 //! 2. `read` the Pods of the recorded workloads into `counts`.
 //! 3. Call `Wait::next`, which returns the next state and an action.
-//! 4. Store that state, and carry out the action. `fail_nodes` fails the nodes with broken Pods.
+//! 4. Store that state, and carry out the action. If other nodes have broken Pods, the step
+//!    returns them as suspects, which the pass then fails with `fail_nodes`.
 //!
 //! A count of all workloads lists every namespace that has one. So a wait first counts only the
 //! workload that it was waiting for, which takes two requests. If `Wait::next` then says to keep
@@ -28,7 +29,7 @@ mod after_reboot;
 pub(crate) mod before_command;
 pub(crate) mod claim;
 pub(crate) mod counts;
-mod fail_nodes;
+pub(crate) mod fail_nodes;
 pub(crate) mod pdb_lock;
 pub(crate) mod pods;
 pub(crate) mod read;

@@ -15,9 +15,10 @@ mod verify;
 
 use std::sync::Arc;
 
-use api_types::nodeop::{NodeStatus, NodeStep, Recheck};
+use api_types::nodeop::{NodeStatus, NodeStep, Recheck, ResolvedImage};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::{ApiError, Result};
+use parking_lot::Mutex;
 
 use crate::annotations::claims;
 use crate::cleanup::{self, FailedPods};
@@ -26,38 +27,106 @@ use crate::node::recheck;
 use crate::observe::admission::explain_error;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, is_disrupted, is_in_progress, role};
-use crate::state::observed::readiness;
+use crate::state::observed::{self, readiness};
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::stall;
 use crate::state::unreadable::explain_unreadable;
+use crate::workloads::fail_nodes::{Afterward, StepVerdict, Suspect};
 use crate::workloads::soak;
 
 pub(crate) use finish::uncordon_last_nodes;
 
-/// Reconciles one node. Returns its next status entry, or `None` if the operation forgets the node
-/// because nothing has changed there.
-///
-/// A claim or cordon is removed before the result that follows it is written.
+/// What the step of one node has led to.
+pub(crate) enum NodeUpdate {
+    /// The next status entry, or `None` if the operation forgets the node because nothing has
+    /// changed there.
+    Entry(Option<Box<NodeStatus>>),
+    /// The caller has to fail these other nodes, and then [resume](Suspended::resume) this one.
+    FailOthers(Vec<Suspect>, Box<Suspended>),
+}
+
+/// A node whose step waits until other nodes have failed.
+pub(crate) struct Suspended {
+    node: Arc<Node>,
+    before_step: NodeStatus,
+    after_step: NodeStatus,
+    afterward: Afterward,
+}
+
+impl Suspended {
+    /// Returns the node's next entry. `failing_others` is the result of the caller's requests.
+    /// After an error, the step is discarded, so that a later pass finds the suspects again.
+    pub(crate) async fn resume(
+        self: Box<Self>,
+        pass: &ReconcileContext<'_>,
+        failing_others: Result<()>,
+    ) -> Result<Box<NodeStatus>> {
+        let name = observed::name(&*self.node);
+        let mut entry = if failing_others.is_ok() {
+            self.after_step
+        } else {
+            self.before_step
+        };
+        let outcome = match (failing_others, self.afterward) {
+            (Ok(()), Afterward::Continue(outcome)) => Ok(outcome),
+            (Ok(()), Afterward::StartOver) => {
+                disruption::start_over(pass, name, &mut entry, None).await
+            }
+            (Err(error), _) => Err(error),
+        };
+        let outcome = outcome.or_else(|error| wait_if_rejected(entry.step, error))?;
+        conclude(pass, name, Some(&self.node), entry, outcome).await
+    }
+}
+
+/// Reconciles one node. A preflight may add to `image`, which all nodes of the pass share, because
+/// the first digest that one of them reports is binding for the others.
 pub(crate) async fn reconcile_node(
     pass: &ReconcileContext<'_>,
     name: &str,
-    entry: &NodeStatus,
-) -> Result<Option<NodeStatus>> {
-    let mut entry = entry.clone();
+    before: &NodeStatus,
+    image: &Mutex<Option<ResolvedImage>>,
+) -> Result<NodeUpdate> {
+    let mut entry = before.clone();
     let node = find_node(pass, name, &entry).await?;
     entry.role = Some(role(&entry, node.as_deref()));
     if recheck::is_abandoned(node.as_deref(), &entry, &pass.owner) {
-        return abandon_recheck(pass, name, entry).await;
+        return Ok(NodeUpdate::Entry(abandon_recheck(pass, name, entry).await?));
     }
     let outcome = match &node {
-        Some(node) if is_down_while_none_may_start(pass, node, &entry) => return Ok(None),
-        Some(node) => {
-            let outcome = run_step(pass, node, &mut entry).await;
-            outcome.or_else(|error| wait_if_rejected(entry.step, error))?
+        Some(node) if is_down_while_none_may_start(pass, node, &entry) => {
+            return Ok(NodeUpdate::Entry(None));
         }
+        Some(node) => match run_step(pass, node, &mut entry, image).await {
+            Ok(StepVerdict::Own(outcome)) => outcome,
+            Ok(StepVerdict::FailOthers(suspects, afterward)) => {
+                let suspended = Suspended {
+                    node: Arc::clone(node),
+                    before_step: before.clone(),
+                    after_step: entry,
+                    afterward,
+                };
+                return Ok(NodeUpdate::FailOthers(suspects, Box::new(suspended)));
+            }
+            Err(error) => wait_if_rejected(entry.step, error)?,
+        },
         None if is_in_progress(&entry) => node_is_gone(pass, name, &entry).await?,
-        None => return Ok(None),
+        None => return Ok(NodeUpdate::Entry(None)),
     };
+    let entry = conclude(pass, name, node.as_deref(), entry, outcome).await?;
+    Ok(NodeUpdate::Entry(Some(entry)))
+}
+
+/// Applies the timeouts to the outcome of a step, and returns the entry that records it.
+///
+/// A claim or cordon is removed before the result that follows it is written.
+async fn conclude(
+    pass: &ReconcileContext<'_>,
+    name: &str,
+    node: Option<&Node>,
+    mut entry: NodeStatus,
+    outcome: StepOutcome,
+) -> Result<Box<NodeStatus>> {
     match outcome {
         StepOutcome::Wait(WaitReason::Draining | WaitReason::DrainBlocked, _) => {}
         // The drain may have evicted an admission webhook that has no other node to run on, so a
@@ -74,8 +143,8 @@ pub(crate) async fn reconcile_node(
     let timeouts = pass.timeouts(name, entry.step);
     let mut outcome = timeouts.apply(&entry, outcome, pass.now);
     if outcome.is_final() {
-        outcome = finish_or_wait(pass, name, node.as_deref(), &mut entry, outcome).await?;
-    } else if let Some(node) = &node
+        outcome = finish_or_wait(pass, name, node, &mut entry, outcome).await?;
+    } else if let Some(node) = node
         && let Err(error) = disruption::restore_cordon(pass, node, &entry).await
     {
         // Only log the error, so that the outcome is not lost. The check before the reboot requires
@@ -83,7 +152,7 @@ pub(crate) async fn reconcile_node(
         tracing::warn!(%error, "failed to cordon a node again; retrying");
     }
     timeouts.record(&mut entry, outcome, pass.now);
-    Ok(Some(entry))
+    Ok(Box::new(entry))
 }
 
 /// Ends a recheck without a verdict. A node that had succeeded keeps its success, and a node that
@@ -92,7 +161,7 @@ async fn abandon_recheck(
     pass: &ReconcileContext<'_>,
     name: &str,
     mut entry: NodeStatus,
-) -> Result<Option<NodeStatus>> {
+) -> Result<Option<Box<NodeStatus>>> {
     cleanup::delete_node_pods(pass.context, pass.node_op, name, FailedPods::Delete).await?;
     if entry.recheck.take() == Some(Recheck::AfterFailure) {
         return Ok(None);
@@ -103,7 +172,7 @@ async fn abandon_recheck(
     let outcome = StepOutcome::Completed(message.to_owned());
     pass.timeouts(name, None)
         .record(&mut entry, outcome, pass.now);
-    Ok(Some(entry))
+    Ok(Some(Box::new(entry)))
 }
 
 /// Releases the node and returns its result. A success is written only after the release. So if the
@@ -130,32 +199,38 @@ async fn run_step(
     pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
-) -> Result<StepOutcome> {
+    image: &Mutex<Option<ResolvedImage>>,
+) -> Result<StepVerdict> {
+    use StepVerdict::Own;
+
     if let Some(skipped) = fallback::skip_if_uncordoned(pass, node, entry).await? {
-        return Ok(skipped);
+        return Ok(Own(skipped));
     }
-    let outcome = match entry.step {
-        None | Some(NodeStep::Preflight) => preflight::preflight(pass, node, entry)
-            .await
-            .map(|outcome| fallback::await_fallback(node, outcome)),
-        Some(NodeStep::Waiting) => Ok(preflight::waiting(pass, node, entry)),
-        Some(NodeStep::Draining) => disruption::draining(pass, node, entry).await,
-        Some(NodeStep::Starting) => command::starting(pass, node, entry).await,
-        Some(NodeStep::Running) => command::running(pass, node, entry).await,
-        Some(NodeStep::AwaitingReboot) => reboot::awaiting_reboot(pass, node, entry).await,
-        Some(NodeStep::Rebooting) => reboot::rebooting(pass, node, entry).await,
-        Some(NodeStep::Verifying) => verify::verifying(pass, node, entry).await,
+    let verdict = match entry.step {
+        None | Some(NodeStep::Preflight) => {
+            let outcome = preflight::preflight(pass, node, entry, image).await?;
+            Own(fallback::await_fallback(node, outcome))
+        }
+        Some(NodeStep::Waiting) => Own(preflight::waiting(pass, node, entry)),
+        Some(NodeStep::Draining) => disruption::draining(pass, node, entry).await?,
+        Some(NodeStep::Starting) => Own(command::starting(pass, node, entry).await?),
+        Some(NodeStep::Running) => Own(command::running(pass, node, entry).await?),
+        Some(NodeStep::AwaitingReboot) => Own(reboot::awaiting_reboot(pass, node, entry).await?),
+        Some(NodeStep::Rebooting) => Own(reboot::rebooting(pass, node, entry).await?),
+        Some(NodeStep::Verifying) => Own(verify::verifying(pass, node, entry).await?),
         Some(NodeStep::Soaking) if verify::has_expired(pass, node, entry).await? => {
             entry.soak = None;
-            Ok(StepOutcome::Next(NodeStep::Verifying))
+            Own(StepOutcome::Next(NodeStep::Verifying))
         }
         Some(NodeStep::Soaking) => {
-            soak::soaking(pass, node, entry, verify::verify_output(pass, node)).await
+            soak::soaking(pass, node, entry, verify::verify_output(pass, node)).await?
         }
     };
-    match outcome? {
-        success @ StepOutcome::Completed(_) => verify::confirm(pass, node, entry, success).await,
-        outcome => Ok(outcome),
+    match verdict {
+        Own(success @ StepOutcome::Completed(_)) => {
+            verify::confirm(pass, node, entry, success).await.map(Own)
+        }
+        verdict => Ok(verdict),
     }
 }
 

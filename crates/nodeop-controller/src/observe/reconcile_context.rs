@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api_types::conditions::Reason;
 use api_types::nodeop::{
-    NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, ResolvedImage, lists_node,
+    NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, lists_node,
 };
 use api_types::nodeopupgrade::upgrade_name;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
@@ -32,7 +32,8 @@ pub(crate) enum EarlierNode {
     Failed(String),
 }
 
-/// What one pass over an operation has observed. All of its nodes share it.
+/// What one pass over an operation has observed. All of its nodes share it. It has only inputs,
+/// of which `pdbs`, `volumes` and `pod_events` are read when a node first needs them.
 pub(crate) struct ReconcileContext<'a> {
     /// What all reconciles share.
     pub context: &'a Context,
@@ -57,9 +58,6 @@ pub(crate) struct ReconcileContext<'a> {
     pub repairs: BTreeSet<String>,
     /// The first node that needs repair and could start.
     pub next_repair: Option<String>,
-    /// Upgraded nodes that this pass has failed, with their new status entries. Pods that were
-    /// evicted from another node did not start on them.
-    pub failed_upgraded_nodes: Mutex<BTreeMap<String, NodeStatus>>,
     /// The node for which stalled drains give up their slots.
     pub stalled_for: Option<String>,
     /// `true` while the workers have to wait for the result of a control-plane node. In that time,
@@ -69,8 +67,6 @@ pub(crate) struct ReconcileContext<'a> {
     pub is_replaced: bool,
     /// The time that counts against timeouts.
     pub observed: ObservedTime,
-    /// `status.image`, with what the preflights of this pass have added.
-    pub image: Mutex<Option<ResolvedImage>>,
     /// The PodDisruptionBudgets that drains have needed.
     pub pdbs: Mutex<PdbCache>,
     /// All persistent volumes, once a drain has needed them.

@@ -1,17 +1,20 @@
 //! The parts of a pass that work on the entries of all nodes.
 
 use std::collections::BTreeMap;
-use std::mem;
 
-use api_types::nodeop::{NodeOp, NodeOpStatus, NodePhase, NodeStatus, NodeStep};
+use api_types::nodeop::{NodeOp, NodeOpStatus, NodePhase, NodeStatus, NodeStep, ResolvedImage};
+use futures::future::{join, ready};
 use futures::{StreamExt as _, stream};
 use kube::ResourceExt as _;
 use operator_runtime::api::{ApiError, Result};
+use parking_lot::Mutex;
 use tracing::Instrument as _;
 
 use crate::cleanup::{self, FailedPods};
 use crate::context::Context;
-use crate::node::steps::reconcile_node;
+use crate::node::steps::{NodeUpdate, reconcile_node, uncordon_last_nodes};
+use crate::state::image;
+use crate::workloads::fail_nodes::fail_suspects;
 use crate::objects::role_of;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{self, Selection};
@@ -23,28 +26,43 @@ const NODES_AT_ONCE: usize = 16;
 pub(super) type Entries = BTreeMap<String, NodeStatus>;
 pub(super) type Errors = BTreeMap<String, ApiError>;
 
-/// Reconciles all unfinished nodes. An error on one node leaves its status entry as it was, and
-/// does not stop the others.
-pub(super) async fn reconcile_nodes(
-    pass: &ReconcileContext<'_>,
-    before: &Entries,
-) -> (Entries, Errors) {
-    let reconciles: Vec<_> = before
+/// What the steps of all nodes have led to.
+pub(super) struct Acted {
+    pub entries: Entries,
+    /// The nodes whose entries are unchanged because of an error.
+    pub errors: Errors,
+    /// `status.image`, with what the preflights have added.
+    pub image: Option<ResolvedImage>,
+}
+
+/// Runs the steps of all unfinished nodes. An error on one node does not stop the others.
+pub(super) async fn act(pass: &ReconcileContext<'_>, mut entries: Entries) -> Result<Acted> {
+    let image = Mutex::new(image::recorded(pass.node_op).cloned());
+    let span = |name: &str| tracing::info_span!("node", node = name);
+    let reconciles: Vec<_> = entries
         .iter()
         .filter(|(_, entry)| !is_finished(entry))
-        .map(|(name, entry)| async move {
-            let span = tracing::info_span!("node", node = name);
-            let result = reconcile_node(pass, name, entry).instrument(span).await;
-            (name.clone(), result)
+        .map(|(name, entry)| {
+            let update = reconcile_node(pass, name, entry, &image).instrument(span(name));
+            join(ready(name.clone()), update)
         })
         .collect();
-    let mut results = stream::iter(reconciles).buffer_unordered(NODES_AT_ONCE);
-    let mut entries = before.clone();
-    let mut errors = BTreeMap::new();
-    while let Some((name, result)) = results.next().await {
-        match result {
+    let updates: Vec<_> = stream::iter(reconciles).buffer_unordered(NODES_AT_ONCE).collect().await;
+
+    let mut errors = Errors::new();
+    let mut failed_suspects = Entries::new();
+    for (name, update) in updates {
+        let entry = match update {
+            Ok(NodeUpdate::Entry(entry)) => Ok(entry),
+            Ok(NodeUpdate::FailOthers(suspects, node)) => {
+                let result = fail_suspects(pass, suspects, &mut failed_suspects).await;
+                node.resume(pass, result).instrument(span(&name)).await.map(Some)
+            }
+            Err(error) => Err(error),
+        };
+        match entry {
             Ok(Some(entry)) => {
-                entries.insert(name, entry);
+                entries.insert(name, *entry);
             }
             Ok(None) => {
                 entries.remove(&name);
@@ -56,13 +74,11 @@ pub(super) async fn reconcile_nodes(
             }
         }
     }
-    for (name, failed) in mem::take(&mut *pass.failed_upgraded_nodes.lock().await) {
-        // A node that has just rebooted is verified again, and gets its result from that.
-        if entries.get(&name).is_none_or(is_finished) {
-            entries.insert(name, failed);
-        }
-    }
-    (entries, errors)
+    // A node that has just rebooted is verified again, and gets its result from that.
+    failed_suspects.retain(|name, _| entries.get(name).is_none_or(is_finished));
+    entries.extend(failed_suspects);
+    uncordon_last_nodes(pass, &mut entries).await?;
+    Ok(Acted { entries, errors, image: image.into_inner() })
 }
 
 /// Records the selection in the status entries, and forgets nodes that will no longer start.

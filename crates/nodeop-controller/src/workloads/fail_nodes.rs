@@ -23,6 +23,36 @@ use crate::state::text::{first_few, sentences};
 
 const WORKLOADS_NOT_READY: FailureReason = FailureReason::Unresolved(WaitReason::WorkloadsNotReady);
 
+/// The result of a step that can also fail other nodes.
+#[derive(Debug)]
+pub(crate) enum StepVerdict {
+    /// The step concerns only its own node.
+    Own(StepOutcome),
+    /// These nodes have to fail before the step's own node continues. Its release removes the
+    /// record of its workloads, so after a crash in between, nothing would find them again.
+    FailOthers(Vec<Suspect>, Afterward),
+}
+
+/// How a node continues once the suspects that it has found have failed.
+#[derive(Debug)]
+pub(crate) enum Afterward {
+    /// The node is unchanged, and gives up its slot.
+    StartOver,
+    /// Its step has this outcome.
+    Continue(StepOutcome),
+}
+
+/// An upgraded node on which the Pods of another node's workloads do not start.
+#[derive(Debug)]
+pub(crate) struct Suspect {
+    name: String,
+    /// These workloads, for which its repair will wait.
+    workloads: RecordedWorkloads,
+    cause: String,
+    /// What to check about the unready Pod.
+    about_pod: String,
+}
+
 /// Returns the failure of a node whose own workloads are not back after its reboot.
 pub(super) fn failure(
     node_op: &NodeOp,
@@ -39,33 +69,48 @@ pub(super) fn failure(
         WORKLOADS_NOT_READY
     };
     let result = StepResult::plain(cause(node_op, evidence))
-        .with_next_step(next_step(node_op, name, entry, evidence));
+        .with_next_step(next_step(node_op, name, entry, about_pod(evidence)));
     StepOutcome::Failed(reason, result.to_string())
 }
 
-/// Fails the upgraded nodes that have unready Pods of the workloads in `missing_replicas`, which
-/// were counted from `record`. The entries of these nodes are added to the status at the end of the
-/// pass.
-pub(super) async fn fail_upgraded_nodes(
-    pass: &ReconcileContext<'_>,
+/// Returns the upgraded nodes that have unready Pods of the workloads in `missing_replicas`, which
+/// were counted from `record`.
+pub(super) fn suspects(
+    node_op: &NodeOp,
     record: &RecordedWorkloads,
     missing_replicas: &[&MissingReplicas],
-) -> Result<()> {
+) -> Vec<Suspect> {
     let mut by_node: BTreeMap<&String, Vec<Evidence<'_>>> = BTreeMap::new();
     for missing in missing_replicas {
         for (node, pod) in missing.pods.on_upgraded_nodes() {
             by_node.entry(node).or_default().push((missing, Some(pod)));
         }
     }
-    let mut failed = pass.failed_upgraded_nodes.lock().await;
-    for (name, evidence) in by_node {
+    by_node
+        .into_iter()
+        .map(|(name, evidence)| Suspect {
+            name: name.clone(),
+            workloads: record.only(evidence.iter().map(|(missing, _)| &missing.workload)),
+            cause: cause(node_op, &evidence),
+            about_pod: about_pod(&evidence),
+        })
+        .collect()
+}
+
+/// Fails the suspects, and adds their entries to `failed`, the upgraded nodes that this pass has
+/// failed so far. They stay there even if a later request fails.
+pub(crate) async fn fail_suspects(
+    pass: &ReconcileContext<'_>,
+    suspects: Vec<Suspect>,
+    failed: &mut BTreeMap<String, NodeStatus>,
+) -> Result<()> {
+    for Suspect { name, workloads, cause, about_pod } in suspects {
         if failed.len() >= MAX_FAILED_UPGRADED_NODES {
             break;
         }
-        let mut entry = completed_entry(pass, name).await?;
+        let mut entry = completed_entry(pass, &name).await?;
         // Write the Node first: once the status says `Failed`, no reconcile would retry this.
-        let workloads = evidence.iter().map(|(missing, _)| &missing.workload);
-        let Some(node) = add_to_record(pass, name, record.only(workloads)).await? else {
+        let Some(node) = add_to_record(pass, &name, workloads).await? else {
             continue;
         };
         marks::set_after_success(pass.context, pass.node_op, &node).await?;
@@ -75,10 +120,10 @@ pub(super) async fn fail_upgraded_nodes(
         } else {
             "The node is schedulable"
         };
-        let next_step = next_step(pass.node_op, name, &entry, &evidence);
-        let message = sentences([&cause(pass.node_op, &evidence), state, &next_step]);
+        let next_step = next_step(pass.node_op, &name, &entry, about_pod);
+        let message = sentences([&cause, state, &next_step]);
         if installs_image(pass.node_op) {
-            entry.failure = Some(entry::failure(&cause(pass.node_op, &evidence)));
+            entry.failure = Some(entry::failure(&cause));
         }
         entry.state = Some(NodeState::Unverified);
         entry.watched_until = None;
@@ -89,7 +134,7 @@ pub(super) async fn fail_upgraded_nodes(
             StepOutcome::Failed(WORKLOADS_NOT_READY, message),
             pass.now,
         );
-        failed.insert(name.clone(), entry);
+        failed.insert(name, entry);
     }
     Ok(())
 }
@@ -134,16 +179,14 @@ fn cause(node_op: &NodeOp, evidence: &[Evidence<'_>]) -> String {
     format!("Not Ready within {timeout} s: {workloads}")
 }
 
-fn next_step(
-    node_op: &NodeOp,
-    name: &str,
-    entry: &NodeStatus,
-    evidence: &[Evidence<'_>],
-) -> String {
-    let about_pod = match evidence.iter().find_map(|(_, pod)| *pod) {
+fn about_pod(evidence: &[Evidence<'_>]) -> String {
+    match evidence.iter().find_map(|(_, pod)| *pod) {
         Some(pod) => pod.next_step(),
         None => "Check the Events of the DaemonSet.".to_owned(),
-    };
+    }
+}
+
+fn next_step(node_op: &NodeOp, name: &str, entry: &NodeStatus, about_pod: String) -> String {
     // Suggest a rollback only if this operation has rebooted the node. On a node that already had
     // the image, a rollback would boot a passive image of unknown age.
     let has_written = entry.reboot_status == Some(RebootStatus::Completed);

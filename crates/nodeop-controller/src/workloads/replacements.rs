@@ -11,7 +11,8 @@ use super::pods::Runs;
 use super::record::RecordedWorkloads;
 use super::timer::WaitTimer;
 use super::workload::Workload;
-use super::{fail_nodes, read};
+use super::fail_nodes::{self, Suspect};
+use super::read;
 use crate::annotations::repair::needs_repair;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
@@ -23,8 +24,8 @@ pub(crate) enum Outcome {
     Proceed,
     /// The node waits, with this message.
     Wait(String),
-    /// Upgraded nodes have failed. The draining node is unchanged, and gives up its slot.
-    Release,
+    /// These upgraded nodes fail. The draining node is unchanged, and gives up its slot.
+    Fail(Vec<Suspect>),
     /// The node gives up its slot until this other node is repaired.
     YieldTo(String),
 }
@@ -84,8 +85,7 @@ pub(crate) async fn advance(
         ReplacementAction::AwaitReady(missing) => Outcome::Wait(starting_message(missing)),
         ReplacementAction::RepairFirst(other) => Outcome::YieldTo(other.to_owned()),
         ReplacementAction::FailUpgradedNodes(missing_replicas) => {
-            fail_nodes::fail_upgraded_nodes(pass, &record, &missing_replicas).await?;
-            Outcome::Release
+Outcome::Fail(fail_nodes::suspects(pass.node_op, &record, &missing_replicas))
         }
     })
 }

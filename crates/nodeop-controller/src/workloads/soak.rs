@@ -1,9 +1,10 @@
 //! The `Soaking` step: the node is uncordoned, its workloads come back, and the node and its Pods
 //! then stay Ready. The rules for the workloads are in `after_reboot`.
 
-use api_types::nodeop::{NodeReason, NodeStatus, Soak, WorkloadWait};
+use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, Soak, WorkloadWait};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
 
 use super::after_reboot::{WorkloadAction, Cluster, Wait};
@@ -11,7 +12,8 @@ use super::counts::MissingReplicas;
 use super::pods::Runs;
 use super::record::RecordedWorkloads;
 use super::timer::WaitTimer;
-use super::{fail_nodes, read};
+use super::fail_nodes::{self, Afterward, StepVerdict};
+use super::read;
 use crate::annotations::claims::{self, cordoned_by};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, set_warning};
@@ -35,7 +37,7 @@ pub(crate) async fn soaking(
     node: &Node,
     entry: &mut NodeStatus,
     verify_output: String,
-) -> Result<StepOutcome> {
+) -> Result<StepVerdict> {
     let spec = &pass.node_op.spec;
     let is_first = entry.soak.is_none() && entry.reason != Some(NodeReason::WorkloadsNotReady);
     if spec.disrupts() && (is_first || cordoned_by(node).is_some()) {
@@ -46,26 +48,38 @@ pub(crate) async fn soaking(
     }
     restart_after_outage(pass, node, entry);
     if readiness(node).is_ok()
-        && let Some(outcome) = check_workloads(pass, node, entry).await?
+        && let Some(verdict) = check_workloads(pass, node, entry).await?
     {
-        return Ok(outcome);
+        return Ok(verdict);
     }
+    let outcome = continue_soak(spec, node, entry, verify_output, pass.now);
+    Ok(StepVerdict::Own(outcome))
+}
+
+/// Decides whether the soak is over, now that no workload is missing. Starts one if there is none.
+fn continue_soak(
+    spec: &NodeOpSpec,
+    node: &Node,
+    entry: &mut NodeStatus,
+    verify_output: String,
+    now: Timestamp,
+) -> StepOutcome {
     let soak = entry.soak.get_or_insert_with(|| Soak {
-        since: Time(pass.now),
+        since: Time(now),
         ready_transition_time: readiness_since(node).map(Time),
     });
     if let Err(cause) = readiness(node) {
         let message = format!("The command succeeded, but the node is no longer Ready: {cause}.");
-        return Ok(StepOutcome::Wait(WaitReason::NodeNotReady, message));
+        return StepOutcome::Wait(WaitReason::NodeNotReady, message);
     }
     let awaits_check = entry
         .workloads
         .as_ref()
         .is_some_and(|wait| wait.next_check_time.is_some());
-    if awaits_check || pass.now.duration_since(soak.since.0) < min_ready(spec) {
-        return Ok(StepOutcome::InProgress);
+    if awaits_check || now.duration_since(soak.since.0) < min_ready(spec) {
+        return StepOutcome::InProgress;
     }
-    Ok(StepOutcome::Completed(verify_output))
+    StepOutcome::Completed(verify_output)
 }
 
 /// Starts the soak again if the node has not been Ready all along.
@@ -93,7 +107,7 @@ async fn check_workloads(
     pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
-) -> Result<Option<StepOutcome>> {
+) -> Result<Option<StepVerdict>> {
     let Some(wait) = load(pass, node, entry).filter(|wait| wait.needs_counts(pass.now)) else {
         return Ok(None);
     };
@@ -107,16 +121,12 @@ async fn check_workloads(
         let counts = read::count_workloads(pass, node, &awaited, &runs, matters).await?;
         if let (next, WorkloadAction::Wait(missing)) = wait.clone().next(&counts, &situation) {
             store(pass, node, entry, next);
-            return Ok(Some(waiting_for(missing)));
+            return Ok(Some(StepVerdict::Own(waiting_for(missing))));
         }
     }
     let counts = read::count_workloads(pass, node, &record, &runs, matters).await?;
     let (next, action) = wait.next(&counts, &situation);
     let missing_replicas: Vec<&MissingReplicas> = counts.missing_replicas.iter().collect();
-    // This comes before the state is stored, so that the action is repeated if a request fails.
-    if matches!(action, WorkloadAction::FailThisNode(_) | WorkloadAction::FailUpgradedNodes) {
-        fail_nodes::fail_upgraded_nodes(pass, &record, &missing_replicas).await?;
-    }
     store(pass, node, entry, next);
     act(pass, node, entry, &record, &missing_replicas, action).await
 }
@@ -129,9 +139,20 @@ async fn act(
     record: &RecordedWorkloads,
     missing_replicas: &[&MissingReplicas],
     action: WorkloadAction<'_>,
-) -> Result<Option<StepOutcome>> {
-    let explanation = match action {
-        WorkloadAction::Wait(missing) => return Ok(Some(waiting_for(missing))),
+) -> Result<Option<StepVerdict>> {
+    let fail_others = |outcome| {
+        let suspects = fail_nodes::suspects(pass.node_op, record, missing_replicas);
+        StepVerdict::FailOthers(suspects, Afterward::Continue(outcome))
+    };
+    let not_back = |entry: &mut NodeStatus, explanation: &str| {
+        let names = first_few(missing_replicas, ", ", |missing| missing.describe());
+        let message = format!("Not back after the reboot: {names}. {explanation}");
+        warn(entry, record, Some(message));
+        // The warning is written before the release of the node removes its workload record.
+        StepOutcome::InProgress
+    };
+    Ok(Some(match action {
+        WorkloadAction::Wait(missing) => StepVerdict::Own(waiting_for(missing)),
         WorkloadAction::Returned => {
             warn(entry, record, None);
             return Ok(None);
@@ -139,27 +160,26 @@ async fn act(
         WorkloadAction::Watch => return Ok(None),
         WorkloadAction::FailThisNode(evidence) => {
             let failure = fail_nodes::failure(pass.node_op, name(node), entry, &evidence);
-            return Ok(Some(failure));
+            fail_others(failure)
         }
         WorkloadAction::RepairFirst(other) => {
             let workloads = record.only(missing_replicas.iter().map(|missing| &missing.workload));
             let heir = fail_nodes::add_to_record(pass, other, workloads).await?;
             if heir.is_none() {
-                return Ok(missing_replicas.first().copied().map(waiting_for));
+                return Ok(missing_replicas.first().map(|missing| StepVerdict::Own(waiting_for(missing))));
             }
             entry.workloads = None;
-            format!("They are checked again after the repair of {other}.")
+            let explanation = format!("They are checked again after the repair of {other}.");
+            StepVerdict::Own(not_back(entry, &explanation))
         }
-        WorkloadAction::FailUpgradedNodes => "The nodes with these Pods have failed.".to_owned(),
+        WorkloadAction::FailUpgradedNodes => {
+            fail_others(not_back(entry, "The nodes with these Pods have failed."))
+        }
         WorkloadAction::Warn => {
-            "Nothing points to a rebooted node as the cause. Check their Pods.".to_owned()
+            let explanation = "Nothing points to a rebooted node as the cause. Check their Pods.";
+            StepVerdict::Own(not_back(entry, explanation))
         }
-    };
-    let names = first_few(missing_replicas, ", ", |missing| missing.describe());
-    let not_back = format!("Not back after the reboot: {names}. {explanation}");
-    warn(entry, record, Some(not_back));
-    // The warning is written before the release of the node removes its workload record.
-    Ok(Some(StepOutcome::InProgress))
+    }))
 }
 
 fn cluster<'a>(pass: &'a ReconcileContext<'_>) -> Cluster<'a> {

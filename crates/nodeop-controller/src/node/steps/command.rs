@@ -18,7 +18,7 @@ use super::fallback::await_fallback;
 use super::pods::{self, MIN_AGE};
 use super::verify::after_verification;
 use crate::annotations::{claims, marks};
-use crate::node::preconditions::{self, NodeAction, Check};
+use crate::node::preconditions::{self, Check, NodeAction};
 use crate::objects::{self, job_name};
 use crate::observe::admission::explain_rejection;
 use crate::observe::reconcile_context::ReconcileContext;

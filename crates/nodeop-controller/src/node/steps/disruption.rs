@@ -29,6 +29,7 @@ use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::{stall, timeouts};
 use crate::workloads::before_command::DrainState;
 use crate::workloads::claim::{self, Ending};
+use crate::workloads::fail_nodes::{Afterward, StepVerdict};
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::{pdb_lock, recovery, replacements};
 
@@ -41,19 +42,20 @@ pub(super) async fn draining(
     pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
-) -> Result<StepOutcome> {
+) -> Result<StepVerdict> {
     let name = node.name_any();
     if pass.is_replaced {
-        return Ok(replaced("before its command started"));
+        return Ok(StepVerdict::Own(replaced("before its command started")));
     }
     if is_held_back(pass, entry) || pass.is_window_closed() {
-        return start_over(pass, &name, entry, None).await;
+        return Ok(StepVerdict::Own(start_over(pass, &name, entry, None).await?));
     }
     entry.yielded_to = None;
     if only_awaits_replacements(pass, node, entry)
         && let Some(message) = replacements::poll(pass, node, entry, DrainState::Done).await?
     {
-        return Ok(StepOutcome::Wait(WaitReason::WorkloadsNotReady, message));
+        let wait = StepOutcome::Wait(WaitReason::WorkloadsNotReady, message);
+        return Ok(StepVerdict::Own(wait));
     }
 
     let (replacements_outcome, otherwise) =
@@ -78,25 +80,23 @@ pub(super) async fn draining(
             }
             Preparation::Pending(outcome) => (replacements::Outcome::Proceed, outcome),
         };
-    match replacements_outcome {
-        replacements::Outcome::Proceed => {}
+    let must_yield = matches!(otherwise, StepOutcome::Wait(..))
+        && pass.stalled_for.as_ref().is_some_and(|first| *first != name)
+        && stall::is_stalled(entry, pass.now);
+    let outcome = match replacements_outcome {
+        replacements::Outcome::Fail(suspects) => {
+            return Ok(StepVerdict::FailOthers(suspects, Afterward::StartOver));
+        }
         replacements::Outcome::Wait(message) => {
-            return Ok(StepOutcome::Wait(WaitReason::WorkloadsNotReady, message));
+            StepOutcome::Wait(WaitReason::WorkloadsNotReady, message)
         }
-        replacements::Outcome::Release => return start_over(pass, &name, entry, None).await,
-        replacements::Outcome::YieldTo(first) => {
-            return start_over(pass, &name, entry, Some(first)).await;
+        replacements::Outcome::YieldTo(first) => start_over(pass, &name, entry, Some(first)).await?,
+        replacements::Outcome::Proceed if must_yield => {
+            start_over(pass, &name, entry, pass.stalled_for.clone()).await?
         }
-    }
-
-    if matches!(otherwise, StepOutcome::Wait(..))
-        && let Some(first) = &pass.stalled_for
-        && *first != name
-        && stall::is_stalled(entry, pass.now)
-    {
-        return start_over(pass, &name, entry, Some(first.clone())).await;
-    }
-    Ok(otherwise)
+        replacements::Outcome::Proceed => otherwise,
+    };
+    Ok(StepVerdict::Own(outcome))
 }
 
 /// Returns `true` if the node has to give up its slot because a gate is closed or the operation has
@@ -125,7 +125,7 @@ fn only_awaits_replacements(pass: &ReconcileContext<'_>, node: &Node, entry: &No
 
 /// Releases the node and resets its timers, so that its next drain has the full timeouts. `first`
 /// is the node that it yields to, if any.
-async fn start_over(
+pub(super) async fn start_over(
     pass: &ReconcileContext<'_>,
     name: &str,
     entry: &mut NodeStatus,

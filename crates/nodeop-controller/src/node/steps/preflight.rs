@@ -1,11 +1,12 @@
 //! The steps in which nothing changes on the node: Preflight and Waiting.
 
 use api_types::agent::{OverridableCheck, UpgradeCode};
-use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, Recheck};
+use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, Recheck, ResolvedImage};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::names::short_hash;
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::pods::{self, Created, MIN_AGE};
@@ -38,6 +39,7 @@ pub(super) async fn preflight(
     pass: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
+    image: &Mutex<Option<ResolvedImage>>,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
     if let Some(outcome) = unavailable(pass, node) {
@@ -79,7 +81,8 @@ pub(super) async fn preflight(
     if is_lost(&pod) {
         return pods::replace_pod(pass, &pod).await;
     }
-    match judge_image(pass, node, &pod).await {
+    let verdict = judge_image(pass, node, &pod, &mut image.lock());
+    match verdict {
         Verdict::Keep => follow_pod(pass, node, entry, &pod).await,
         Verdict::Replace => {
             cleanup::delete_pod(pass.context, &pod).await?;
@@ -95,7 +98,12 @@ pub(super) async fn preflight(
 /// Compares the image of a preflight Pod with the operation's image, whose digest the first Pod
 /// decides. That decision is written to the status together with the entries of this pass, and
 /// therefore before any Job is created.
-async fn judge_image(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Verdict {
+fn judge_image(
+    pass: &ReconcileContext<'_>,
+    node: &Node,
+    pod: &Pod,
+    image: &mut Option<ResolvedImage>,
+) -> Verdict {
     let settings = &pass.context.settings;
     let name = image_name(pass.node_op, settings);
     // A rollback must work with whatever copy of the agent a node has.
@@ -113,7 +121,7 @@ async fn judge_image(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> Ver
         waits_for_registry: waits_for_registry(pass, &node.name_any(), pod),
         needs_digest: pass.node_op.spec.advanced.preflight_needs_image_digest,
     };
-    image::observe(&mut *pass.image.lock().await, &observation)
+    image::observe(image, &observation)
 }
 
 /// Returns `true` if the registry may still answer in time: the kubelet has had only a few

@@ -12,7 +12,7 @@ use crate::annotations::claims::{self, NodeEvent};
 use crate::cleanup;
 use crate::drain;
 use crate::node::control_plane;
-use crate::node::preconditions::{self, NodeAction, Check, Unmet, has_rebooted};
+use crate::node::preconditions::{self, Check, NodeAction, Unmet, has_rebooted};
 use crate::objects::{RebootDeadline, reboot_pod, reboot_pod_name};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, set_warning, warning};
