@@ -198,11 +198,6 @@ pub fn watchdog_seconds(report: &str) -> Option<i32> {
     seconds.strip_suffix('s')?.parse().ok()
 }
 
-/// Returns `true` if a command is from [`UpgradeOptions::command`].
-pub fn is_upgrade_command(command: &[String]) -> bool {
-    matches!(command, [binary, name, ..] if binary == MOUNTED_AGENT_PATH && name == "upgrade")
-}
-
 /// The result of a step of an upgrade. docs/reasons.md and docs/upgrade.md describe the remedies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter, EnumString)]
 pub enum UpgradeCode {

@@ -46,6 +46,7 @@ pub mod nodeop;
 pub mod nodeopupgrade;
 mod operation_reason;
 pub mod osartifact;
+mod purpose;
 mod resources;
 pub mod rollback;
 pub mod rollout;
@@ -55,6 +56,7 @@ pub use concurrency::NodeCount;
 pub use nodeop::{NodeOp, NodeOpSpec, NodeOpStatus};
 pub use nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeSpec, NodeOpUpgradeStatus};
 pub use osartifact::{OSArtifact, OSArtifactSpec, OSArtifactStatus};
+pub use purpose::Purpose;
 pub use resources::PodResources;
 
 /// The version that all binaries report: the tag of their images, or else the version of the

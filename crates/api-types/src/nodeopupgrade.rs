@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::{OverridableCheck, UpgradeStage};
 use crate::names::LABEL_NODEOPUPGRADE;
-use crate::nodeop::{NodeOp, default_reboot_timeout_seconds};
+use crate::nodeop::default_reboot_timeout_seconds;
 use crate::resources::PodResources;
-use crate::rollback::is_rollback;
 use crate::rollout::Rollout;
 
 mod drain;
@@ -308,12 +307,6 @@ pub fn upgrade_name(node_op: &impl Resource) -> Option<&str> {
     let annotations = metadata.annotations.as_ref();
     let full_name = annotations.and_then(|annotations| annotations.get(LABEL_NODEOPUPGRADE));
     Some(full_name.unwrap_or(label))
-}
-
-/// Returns `true` for the NodeOp with which an upgrade installs its image and reboots into it. The
-/// upgrade's other NodeOps write the recovery system, or roll nodes back.
-pub fn installs_image(node_op: &NodeOp) -> bool {
-    upgrade_name(node_op).is_some() && node_op.spec.reboot_on_success && !is_rollback(&node_op.spec)
 }
 
 fn default_concurrency() -> Concurrency {

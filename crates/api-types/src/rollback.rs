@@ -67,7 +67,7 @@ pub fn spec(nodes: Vec<String>, agent_image: &str, scope: &RollbackScope) -> Nod
     }
 }
 
-/// Returns `true` if a NodeOp with this spec is a rollback.
-pub fn is_rollback(spec: &NodeOpSpec) -> bool {
-    matches!(&*spec.command, [binary, name, ..] if binary == AGENT_PATH && name == SUBCOMMAND)
+/// Returns `true` for the commands of [`RollbackScope::command`].
+pub(crate) fn is_rollback_command(command: &[String]) -> bool {
+    matches!(command, [binary, name, ..] if binary == AGENT_PATH && name == SUBCOMMAND)
 }

@@ -14,6 +14,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::Purpose;
 use api_types::conditions::Reason;
 use api_types::names::{
     ANNOTATION_FAILED_SYSTEM, ANNOTATION_NEXT_BOOT, ANNOTATION_PENDING_VERIFICATION,
@@ -21,8 +22,7 @@ use api_types::names::{
 };
 use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{NodeOp, NodeReason, NodeState, NodeStatus, NodeStep, Recheck};
-use api_types::nodeopupgrade::{installs_image, upgrade_name};
-use api_types::rollback::is_rollback;
+use api_types::nodeopupgrade::upgrade_name;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Resource as _, ResourceExt as _};
@@ -41,7 +41,7 @@ use crate::state::system::failed_system;
 /// Returns the upgrade that this NodeOp belongs to, as `namespace/name`. Returns `None` for the
 /// NodeOps of the recovery system and of a rollback, which leave no marks.
 fn upgrade(node_op: &NodeOp) -> Option<String> {
-    if !installs_image(node_op) {
+    if node_op.purpose() != Purpose::Install {
         return None;
     }
     let name = upgrade_name(node_op)?;
@@ -121,7 +121,7 @@ pub(crate) async fn set_fallback(
     entry: &NodeStatus,
     service: Service,
 ) -> Result<Option<Fallback>> {
-    if !installs_image(node_op) || !entry.state.is_some_and(NodeState::is_changed) {
+    if node_op.purpose() != Purpose::Install || !entry.state.is_some_and(NodeState::is_changed) {
         return Ok(None);
     }
     let node = claims::read_node(context, name).await?;
@@ -179,7 +179,7 @@ pub(crate) async fn forget_fallback(
     node_op: &NodeOp,
     node: &Node,
 ) -> Result<()> {
-    if !installs_image(node_op) || verification::fallback(node).is_none() {
+    if node_op.purpose() != Purpose::Install || verification::fallback(node).is_none() {
         return Ok(());
     }
     let pending = PendingVerification {
@@ -325,7 +325,7 @@ pub(crate) async fn needs_verification(
         return Ok(false);
     }
     // An automatic rollback selects only nodes that have failed.
-    if is_rollback(&node_op.spec) && upgrade_name(node_op).is_some() {
+    if node_op.purpose() == Purpose::AutomaticRollback {
         return Ok(true);
     }
     let node = claims::read_node(context, name).await?;
@@ -347,7 +347,7 @@ pub(crate) async fn clear(
     let annotations = if is_marked && upgrade(node_op).is_some() {
         json!({ANNOTATION_UNVERIFIED: null, ANNOTATION_NEXT_BOOT: null,
             ANNOTATION_FAILED_SYSTEM: null})
-    } else if is_rollback(&node_op.spec) {
+    } else if node_op.purpose().is_rollback() {
         // A node whose fallback was permanent already has not rebooted, so its mark still applies.
         json!({ANNOTATION_NEXT_BOOT: null, ANNOTATION_FAILED_SYSTEM: null})
     } else if node_op.spec.reboot_on_success && annotation(node, ANNOTATION_FAILED_SYSTEM).is_some()

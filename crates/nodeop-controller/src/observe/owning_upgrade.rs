@@ -48,7 +48,7 @@ impl Hold {
 /// Returns why the operation must not disrupt a further node. Sends a request only for the NodeOp
 /// of an upgrade.
 pub(crate) async fn hold(context: &Context, node_op: &NodeOp) -> Result<Option<Hold>> {
-    if upgrade_name(node_op).is_none() {
+    if !node_op.purpose().is_part_of_upgrade() {
         return Ok(None);
     }
     Ok(match read(context, node_op).await? {

@@ -4,10 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::conditions::Reason;
-use api_types::nodeop::{
-    NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, lists_node,
-};
-use api_types::nodeopupgrade::upgrade_name;
+use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, lists_node};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
@@ -106,7 +103,9 @@ impl ReconcileContext<'_> {
                     && is_same_node(node, entry)
             }
             // The NodeOp of an upgrade excludes the nodes that an earlier attempt has completed.
-            None => upgrade_name(self.node_op).is_some() && lists_node(&spec.exclude_nodes, node),
+            None => {
+                self.node_op.purpose().is_part_of_upgrade() && lists_node(&spec.exclude_nodes, node)
+            }
         };
         // A node that joins after the end must not change the results of the others.
         let scope = self.node_op.status.as_ref().and_then(|status| status.scope);
@@ -139,6 +138,7 @@ impl ReconcileContext<'_> {
         let is_due = step.is_some_and(NodeStep::has_slot) || self.due_nodes.contains(node);
         Timeouts {
             spec: &self.node_op.spec,
+            purpose: self.node_op.purpose(),
             pod_start_seconds: self.context.pod_start_seconds,
             observed: &self.observed,
             position: if is_due {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api_types::conditions::{Reason, has_finished, types};
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, Phase};
-use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
+use api_types::nodeopupgrade::NodeOpUpgrade;
 use api_types::rollout::{PostRolloutJobState as State, PreRolloutJobState, RolloutStatus};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -105,7 +105,7 @@ async fn read_rollout(
     let Some(status) = &node_op.status else {
         return Ok(Rollout::NeedsNoJob);
     };
-    if upgrade_name(node_op).is_some() {
+    if node_op.purpose().is_part_of_upgrade() {
         let upgrade = owning_upgrade::read(context, node_op).await?;
         return Ok(match upgrade {
             Some(upgrade) => rollout_of_upgrade(&upgrade, node_op, state),

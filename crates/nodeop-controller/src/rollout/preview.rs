@@ -7,7 +7,6 @@ use api_types::conditions::Reason;
 use api_types::names::ANNOTATION_DO_NOT_DISRUPT;
 use api_types::next_boot::NextBoot;
 use api_types::nodeop::NodeReason;
-use api_types::nodeopupgrade::upgrade_name;
 use api_types::rollout::{Preview, PreviewBlocker, PreviewGroup};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -199,7 +198,7 @@ fn cluster_warnings(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
         .values()
         .filter(|node| is_control_plane(node))
         .count();
-    if control_plane == 0 && upgrade_name(pass.node_op).is_some() {
+    if control_plane == 0 && pass.node_op.purpose().is_part_of_upgrade() {
         let message = "The control plane has no Node, so it is not upgraded. Unless it is hosted, \
              upgrade its machines first.";
         found.push(blocker(

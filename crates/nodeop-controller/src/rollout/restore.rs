@@ -57,7 +57,7 @@ pub(crate) async fn record_end(context: &Context, node_op: &NodeOp) -> Result<()
     let Some(status) = &node_op.status else {
         return Ok(());
     };
-    if upgrade_name(node_op).is_some() {
+    if node_op.purpose().is_part_of_upgrade() {
         return Ok(());
     }
     let record = Finished {

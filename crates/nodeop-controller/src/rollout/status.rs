@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::Purpose;
 use api_types::agent::{NodeRole, UpgradeCode};
 use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, types};
 use api_types::finished::{Finished, OperationResult};
@@ -11,8 +12,6 @@ use api_types::nodeop::{
     NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeReason, NodeStatus, NodeStep,
     Phase, held_up_nodes, main_failure,
 };
-use api_types::nodeopupgrade::upgrade_name;
-use api_types::rollback::is_rollback;
 use api_types::rollout::RolloutStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -138,7 +137,7 @@ pub(crate) fn next(
     // A finished operation names no next window, because nothing would update that time.
     rollout.next_opening.take_if(|_| is_over);
     rollout.not_started.clear();
-    if is_over && upgrade_name(node_op).is_some() {
+    if is_over && node_op.purpose().is_part_of_upgrade() {
         rollout.not_started = not_started(selection);
     }
     // A replaced operation keeps `watchedUntil`, because its successor continues to watch these
@@ -337,9 +336,8 @@ fn summary(
     let is_idle = entries.values().all(|entry| entry.phase.is_terminal());
     // Other operations finish without their protected nodes. A node gets only one automatic
     // rollback, so that one waits.
-    let awaits_protected = !selection.protected.is_empty()
-        && is_rollback(&node_op.spec)
-        && upgrade_name(node_op).is_some();
+    let awaits_protected =
+        !selection.protected.is_empty() && node_op.purpose() == Purpose::AutomaticRollback;
     let none_is_left =
         (selection.pending.is_empty() && !awaits_protected) || selection.stop.is_some();
     // If the selector matches no node, or all nodes are protected, the operation waits. But if it
@@ -441,7 +439,10 @@ fn final_summary(
             0 => "0 nodes".to_owned(),
             1 => "1 node".to_owned(),
             // The NodeOp of an upgrade excludes the nodes that an earlier attempt has completed.
-            total if upgrade_name(node_op).is_some() && !node_op.spec.exclude_nodes.is_empty() => {
+            total
+                if node_op.purpose().is_part_of_upgrade()
+                    && !node_op.spec.exclude_nodes.is_empty() =>
+            {
                 format!("The remaining {total} nodes")
             }
             total => format!("All {total} nodes"),

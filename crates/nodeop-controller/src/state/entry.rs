@@ -1,10 +1,10 @@
 //! The entry of one node in `status.nodeStatuses`, and the outcomes that change it. Pure functions.
 
-use api_types::agent::{NodeRole, StepResult, is_upgrade_command};
+use api_types::Purpose;
+use api_types::agent::{NodeRole, StepResult};
 use api_types::nodeop::{
     NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, NodeWarning,
 };
-use api_types::rollback::is_rollback;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -230,12 +230,12 @@ fn activity(entry: &NodeStatus) -> &'static str {
 
 /// Replaces the messages about "the command" if that is the node agent, because the user of an
 /// upgrade or a rollback has given no command.
-pub(crate) fn describe_agent_task(entry: &mut NodeStatus, spec: &NodeOpSpec) {
-    let is_upgrade = is_upgrade_command(&spec.command);
+pub(crate) fn describe_agent_task(entry: &mut NodeStatus, purpose: Purpose) {
+    let is_upgrade = matches!(purpose, Purpose::Install | Purpose::Recovery);
     let message = match (entry.step, entry.reason) {
         (Some(NodeStep::Starting), None) if is_upgrade => "Preparing to write the image.",
         (Some(NodeStep::Running), None) if is_upgrade => "Writing the image to the node.",
-        (Some(NodeStep::Starting | NodeStep::Running), None) if is_rollback(spec) => {
+        (Some(NodeStep::Starting | NodeStep::Running), None) if purpose.is_rollback() => {
             "Selecting the previous image for the next boot."
         }
         _ => return,

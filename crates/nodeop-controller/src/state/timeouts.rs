@@ -45,6 +45,7 @@
 
 use std::ops::Range;
 
+use api_types::Purpose;
 use api_types::agent::StepResult;
 use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep, Timers};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -172,6 +173,8 @@ impl ObservedTime {
 pub(crate) struct Timeouts<'a> {
     /// The spec of the operation.
     pub spec: &'a NodeOpSpec,
+    /// Decides how messages refer to the command.
+    pub purpose: Purpose,
     /// Seconds that a Pod may fail to start.
     pub pod_start_seconds: i64,
     /// The time during which timers advance.
@@ -440,7 +443,7 @@ impl Timeouts<'_> {
     pub(crate) fn record(&self, entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
         let step_before = entry.step;
         entry::apply(entry, outcome, now);
-        entry::describe_agent_task(entry, self.spec);
+        entry::describe_agent_task(entry, self.purpose);
         if is_finished(entry) {
             return;
         }

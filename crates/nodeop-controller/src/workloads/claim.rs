@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use api_types::Purpose;
 use api_types::nodeop::{CordonOwner, NodeOp};
-use api_types::nodeopupgrade::upgrade_name;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use operator_runtime::api::Result;
 
@@ -72,7 +72,10 @@ fn is_in_progress(pass: &ReconcileContext<'_>, node: &Node) -> bool {
 /// Returns `true` if the node waits for the addons wherever their Pods run. The first control-plane
 /// node with a new k3s or k0s rolls out a new CoreDNS, for example, usually to another node.
 pub(super) fn waits_for_addons(node_op: &NodeOp, node: &Node) -> bool {
-    upgrade_name(node_op).is_some() && node_op.spec.reboot_on_success && is_control_plane(node)
+    matches!(
+        node_op.purpose(),
+        Purpose::Install | Purpose::AutomaticRollback
+    ) && is_control_plane(node)
 }
 
 /// Replaces the node's counts with cluster-wide counts, and adds the addons and the Pods that are

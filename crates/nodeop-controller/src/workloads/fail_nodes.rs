@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api_types::Purpose;
 use api_types::agent::StepResult;
 use api_types::nodeop::{NodeOp, NodeState, NodeStatus, RebootStatus};
-use api_types::nodeopupgrade::installs_image;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -68,8 +68,12 @@ pub(super) fn failure(
     } else {
         WORKLOADS_NOT_READY
     };
-    let result = StepResult::plain(cause(node_op, evidence))
-        .with_next_step(next_step(node_op, name, entry, about_pod(evidence)));
+    let result = StepResult::plain(cause(node_op, evidence)).with_next_step(next_step(
+        node_op,
+        name,
+        entry,
+        about_pod(evidence),
+    ));
     StepOutcome::Failed(reason, result.to_string())
 }
 
@@ -104,7 +108,13 @@ pub(crate) async fn fail_suspects(
     suspects: Vec<Suspect>,
     failed: &mut BTreeMap<String, NodeStatus>,
 ) -> Result<()> {
-    for Suspect { name, workloads, cause, about_pod } in suspects {
+    for Suspect {
+        name,
+        workloads,
+        cause,
+        about_pod,
+    } in suspects
+    {
         if failed.len() >= MAX_FAILED_UPGRADED_NODES {
             break;
         }
@@ -122,7 +132,7 @@ pub(crate) async fn fail_suspects(
         };
         let next_step = next_step(pass.node_op, &name, &entry, about_pod);
         let message = sentences([&cause, state, &next_step]);
-        if installs_image(pass.node_op) {
+        if pass.node_op.purpose() == Purpose::Install {
             entry.failure = Some(entry::failure(&cause));
         }
         entry.state = Some(NodeState::Unverified);
@@ -190,7 +200,7 @@ fn next_step(node_op: &NodeOp, name: &str, entry: &NodeStatus, about_pod: String
     // Suggest a rollback only if this operation has rebooted the node. On a node that already had
     // the image, a rollback would boot a passive image of unknown age.
     let has_written = entry.reboot_status == Some(RebootStatus::Completed);
-    if !installs_image(node_op) {
+    if node_op.purpose() != Purpose::Install {
         about_pod
     } else if has_written {
         format!(

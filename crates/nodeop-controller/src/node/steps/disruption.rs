@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use api_types::Purpose;
 use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus};
-use api_types::nodeopupgrade::installs_image;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
@@ -18,7 +18,7 @@ use crate::annotations::marks;
 use crate::drain::{self, Drain, DrainPlan, Waves};
 use crate::health::Health;
 use crate::node::control_plane;
-use crate::node::preconditions::{self, NodeAction, Check, Unmet};
+use crate::node::preconditions::{self, Check, NodeAction, Unmet};
 use crate::observe::admission;
 use crate::observe::capacity::other_nodes_not_ready;
 use crate::observe::owning_upgrade::Hold;
@@ -48,7 +48,9 @@ pub(super) async fn draining(
         return Ok(StepVerdict::Own(replaced("before its command started")));
     }
     if is_held_back(pass, entry) || pass.is_window_closed() {
-        return Ok(StepVerdict::Own(start_over(pass, &name, entry, None).await?));
+        return Ok(StepVerdict::Own(
+            start_over(pass, &name, entry, None).await?,
+        ));
     }
     entry.yielded_to = None;
     if only_awaits_replacements(pass, node, entry)
@@ -81,7 +83,10 @@ pub(super) async fn draining(
             Preparation::Pending(outcome) => (replacements::Outcome::Proceed, outcome),
         };
     let must_yield = matches!(otherwise, StepOutcome::Wait(..))
-        && pass.stalled_for.as_ref().is_some_and(|first| *first != name)
+        && pass
+            .stalled_for
+            .as_ref()
+            .is_some_and(|first| *first != name)
         && stall::is_stalled(entry, pass.now);
     let outcome = match replacements_outcome {
         replacements::Outcome::Fail(suspects) => {
@@ -90,7 +95,9 @@ pub(super) async fn draining(
         replacements::Outcome::Wait(message) => {
             StepOutcome::Wait(WaitReason::WorkloadsNotReady, message)
         }
-        replacements::Outcome::YieldTo(first) => start_over(pass, &name, entry, Some(first)).await?,
+        replacements::Outcome::YieldTo(first) => {
+            start_over(pass, &name, entry, Some(first)).await?
+        }
         replacements::Outcome::Proceed if must_yield => {
             start_over(pass, &name, entry, pass.stalled_for.clone()).await?
         }
@@ -172,7 +179,9 @@ pub(super) async fn satisfy_preconditions(
         };
         // A wait that an administrator has requested has no deadline, and any reboot in the
         // meantime starts the new system. So mark the node now.
-        if action == NodeAction::Reboot && is_requested && pass.nodes.get(name).is_some_and(is_unmarked)
+        if action == NodeAction::Reboot
+            && is_requested
+            && pass.nodes.get(name).is_some_and(is_unmarked)
         {
             marks::set(pass.context, pass.node_op, name, entry).await?;
         }
@@ -273,7 +282,7 @@ async fn write_claim(
     } else {
         Scheduling::Unchanged
     };
-    let verification = if installs_image(pass.node_op) {
+    let verification = if pass.node_op.purpose() == Purpose::Install {
         Verification::Announce
     } else {
         Verification::Unchanged
@@ -369,11 +378,12 @@ async fn evict(
         entry.reason,
         Some(NodeReason::Draining | NodeReason::DrainBlocked | NodeReason::WorkloadsNotReady)
     );
-    let waves = if action == NodeAction::Command && replacements::hold_second_wave(pass, node, entry) {
-        Waves::FirstOnly
-    } else {
-        Waves::Both
-    };
+    let waves =
+        if action == NodeAction::Command && replacements::hold_second_wave(pass, node, entry) {
+            Waves::FirstOnly
+        } else {
+            Waves::Both
+        };
     // Evict before publishing the Event. An eviction may need a list, and a list that follows a
     // write waits up to 100 ms for the API server's cache.
     let evicted = plan.evict(pass, &node.name_any(), entry, waves).await;

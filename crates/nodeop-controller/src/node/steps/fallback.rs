@@ -2,7 +2,6 @@
 
 use api_types::agent::UpgradeCode;
 use api_types::nodeop::{NodeStatus, NodeStep};
-use api_types::rollback::is_rollback;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -47,7 +46,7 @@ pub(super) async fn skip_if_uncordoned(
             entry.step,
             Some(NodeStep::Preflight | NodeStep::Waiting | NodeStep::Draining)
         );
-    if !is_rollback(&pass.node_op.spec) || !is_unclaimed || is_cordoned(cached) {
+    if !pass.node_op.purpose().is_rollback() || !is_unclaimed || is_cordoned(cached) {
         return Ok(None);
     }
     let name = cached.name_any();

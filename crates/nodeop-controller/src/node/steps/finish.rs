@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use api_types::Purpose;
 use api_types::agent::StepResult;
 use api_types::nodeop::{
     CordonOwner, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
 };
-use api_types::nodeopupgrade::{installs_image, upgrade_name};
-use api_types::rollback::is_rollback;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -68,7 +67,7 @@ pub(super) async fn finish(
         let capacity = capacity(pass, name, state);
         let may_be_uncordoned =
             entry.step == Some(NodeStep::Verifying) && entry.claim_time.is_some() && spec.cordons();
-        let is_automatic_rollback = is_rollback(spec) && upgrade_name(pass.node_op).is_some();
+        let is_automatic_rollback = pass.node_op.purpose() == Purpose::AutomaticRollback;
         let cordon = match cordon_after_failure(spec, entry.step, state, (*reason).into(), capacity)
         {
             // The next attempt of the upgrade deletes its rollback, and would lose that cordon.
@@ -117,7 +116,7 @@ pub(super) async fn finish(
         recheck::watch(pass.node_op, entry, pass.now);
     }
     if let StepOutcome::Failed(_, cause) = &outcome
-        && installs_image(pass.node_op)
+        && pass.node_op.purpose() == Purpose::Install
     {
         entry.failure = entry
             .state

@@ -26,6 +26,7 @@ impl Case {
 
     fn timeouts(&self) -> Timeouts<'_> {
         Timeouts {
+            purpose: Purpose::Command,
             spec: &self.spec,
             pod_start_seconds: 600,
             observed: &self.observed,
@@ -53,24 +54,19 @@ impl Case {
 
 #[test]
 fn message_says_what_node_agent_does() {
-    use api_types::agent::{Step, UpgradeOptions};
-    use api_types::rollback::RollbackScope;
-    for (command, expected) in [
-        (
-            UpgradeOptions::default().command(Step::Apply, &[]),
-            "Writing the image",
-        ),
-        (
-            RollbackScope::AnyImage.command(Step::Apply),
-            "Selecting the previous image",
-        ),
-        (
-            vec!["apt".to_owned(), "upgrade".to_owned()],
-            "Waiting for the command",
-        ),
+    for (purpose, expected) in [
+        (Purpose::Install, "Writing the image"),
+        (Purpose::Recovery, "Writing the image"),
+        (Purpose::Rollback, "Selecting the previous image"),
+        (Purpose::Command, "Waiting for the command"),
     ] {
-        let case = Case::new(&json!({"command": command}));
-        let entry = case.entry(NodeStep::Running, &StepOutcome::InProgress);
+        let case = Case::new(&json!({"command": ["apt", "upgrade"]}));
+        let timeouts = Timeouts {
+            purpose,
+            ..case.timeouts()
+        };
+        let mut entry = new_entry(NodeStep::Running, None, at(0));
+        timeouts.record(&mut entry, StepOutcome::InProgress, at(0));
         assert!(entry.message.unwrap().starts_with(expected), "{expected}");
     }
 }

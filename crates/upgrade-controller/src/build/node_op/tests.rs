@@ -1,5 +1,6 @@
 use std::collections::BTreeSet;
 
+use api_types::Purpose;
 use api_types::agent::OverridableCheck;
 use serde_json::{Value, json};
 use strum::IntoEnumIterator as _;
@@ -31,6 +32,26 @@ stopOnFailure: true",
     );
     let node_op = node_op(&upgrade, &BuildSettings::default());
     insta::assert_yaml_snapshot!(node_op);
+}
+
+#[test]
+fn each_node_op_shows_its_purpose() {
+    let settings = BuildSettings::default();
+    let both = upgrade("image: i\nupgradeRecovery: true");
+    let only_recovery = upgrade("image: i\nupgradeRecovery: true\nupgradeActive: false");
+    let recovery = recovery_node_op(&both, "i".to_owned(), Vec::new(), &settings);
+    let automatic = rollback_node_op(&both, Vec::new(), "agent");
+    let manual = rollback::spec(Vec::new(), "agent", &RollbackScope::AnyImage);
+    for (node_op, purpose) in [
+        (node_op(&both, &settings), Purpose::Install),
+        (node_op(&only_recovery, &settings), Purpose::Recovery),
+        (recovery, Purpose::Recovery),
+        (automatic, Purpose::AutomaticRollback),
+        (NodeOp::new("manual", manual), Purpose::Rollback),
+        (NodeOp::new("own", NodeOpSpec::default()), Purpose::Command),
+    ] {
+        assert_eq!(node_op.purpose(), purpose);
+    }
 }
 
 /// The NodeOp is read on every reconcile, rewritten on every status change, and printed by kubectl

@@ -1,0 +1,55 @@
+//! What a NodeOp is for. Pure.
+
+use crate::nodeop::NodeOp;
+use crate::nodeopupgrade::upgrade_name;
+use crate::rollback::is_rollback_command;
+
+/// What a NodeOp is for. The API has no such field, because the Go operator's NodeOps lack it.
+///
+/// The purpose does not prove that an upgrade owns the NodeOp. After a restore from a backup, the
+/// NodeOp may have only the upgrade's label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// A user's command. The plugin's check of an image is one too, and gets no special treatment.
+    Command,
+    /// An upgrade installs its image, and reboots into it.
+    Install,
+    /// An upgrade writes the recovery system, which needs no reboot.
+    Recovery,
+    /// An administrator rolls nodes back.
+    Rollback,
+    /// An upgrade rolls its failed nodes back.
+    AutomaticRollback,
+}
+
+impl NodeOp {
+    /// Returns what the NodeOp is for.
+    pub fn purpose(&self) -> Purpose {
+        let rolls_back = is_rollback_command(&self.spec.command);
+        match upgrade_name(self) {
+            None if rolls_back => Purpose::Rollback,
+            None => Purpose::Command,
+            Some(_) if rolls_back => Purpose::AutomaticRollback,
+            Some(_) if self.spec.reboot_on_success => Purpose::Install,
+            Some(_) => Purpose::Recovery,
+        }
+    }
+}
+
+impl Purpose {
+    /// Returns `true` if an upgrade has created the NodeOp.
+    pub fn is_part_of_upgrade(self) -> bool {
+        match self {
+            Self::Install | Self::Recovery | Self::AutomaticRollback => true,
+            Self::Command | Self::Rollback => false,
+        }
+    }
+
+    /// Returns `true` for both kinds of rollback.
+    pub fn is_rollback(self) -> bool {
+        match self {
+            Self::Rollback | Self::AutomaticRollback => true,
+            Self::Command | Self::Install | Self::Recovery => false,
+        }
+    }
+}
