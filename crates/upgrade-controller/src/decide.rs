@@ -31,7 +31,7 @@ use plan::{
 use precedence::OtherUpgrade;
 pub(crate) use precedence::Precedence;
 use request::{accept, follows_new_nodes, updated_spec};
-pub(crate) use request::{needs_new_node_op, yields_to_later_upgrades};
+pub(crate) use request::{is_finished, needs_new_node_op, yields_to_later_upgrades};
 pub(crate) use restore::record_end;
 
 use crate::build::node_op::node_op;
@@ -140,11 +140,6 @@ fn restart(
             Some(node_op) => replace(observed, node_op, now),
             None => start(observed, now),
         })
-}
-
-/// Returns `true` if an upgrade is finished and no new work is requested.
-pub(crate) fn is_finished(upgrade: &NodeOpUpgrade) -> bool {
-    upgrade.status.as_ref().is_some_and(is_terminal) && !needs_new_node_op(upgrade)
 }
 
 /// Returns `true` if this upgrade created the NodeOp, but the NodeOp has no owner, as after a

@@ -10,7 +10,9 @@ use api_types::nodeopupgrade::{AcceptedRequest, Deferral, NodeOpUpgradeStatus, U
 use k8s_openapi::jiff::Timestamp;
 
 use super::change::Change;
-use super::plan::{Action, Observed, Plan, act, is_replaced, is_running, reported, waiting};
+use super::plan::{
+    Action, Observed, Plan, act, is_finished, is_replaced, is_running, reported, waiting,
+};
 use super::recovery;
 use super::request::{pending_retry, updated_spec};
 use crate::build;
@@ -116,7 +118,7 @@ pub(super) fn follow(
 /// Returns the next request that keeps further nodes from starting with the outdated settings.
 fn halt(observed: &Observed<'_>, node_op: Option<&NodeOp>) -> Option<Action> {
     if let Some(recovery_op) = recovery::own_node_op(observed)
-        && !recovery::is_finished(recovery_op)
+        && !is_finished(recovery_op)
         && !is_replaced(recovery_op)
     {
         return Some(Action::stop(recovery_op));

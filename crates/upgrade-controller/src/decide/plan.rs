@@ -146,6 +146,10 @@ pub(super) fn is_running(node_op: &NodeOp) -> bool {
     reported(node_op).is_some_and(|status| !conditions::has_finished(&status.conditions))
 }
 
+pub(super) fn is_finished(node_op: &NodeOp) -> bool {
+    reported(node_op).is_some_and(|status| conditions::has_finished(&status.conditions))
+}
+
 /// Plans a request. If the API server has already rejected a request in this reconcile, reports the
 /// rejection in `status` instead.
 pub(super) fn act(

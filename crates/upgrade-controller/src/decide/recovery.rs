@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use api_types::conditions::{Reason, has_finished, types};
+use api_types::conditions::{Reason, types};
 use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus, ResolvedImage};
 use api_types::nodeopupgrade::{NodeOpUpgradeStatus, RecoveryNode, RecoveryStatus, UpgradePhase};
 use k8s_openapi::jiff::Timestamp;
@@ -16,8 +16,8 @@ use kube::ResourceExt as _;
 use operator_runtime::conditions;
 
 use super::plan::{
-    Action, DELETION_POLL, Observed, Plan, Then, act, fail_after_deletion, is_own, is_replaced,
-    reported, stop, waiting,
+    Action, DELETION_POLL, Observed, Plan, Then, act, fail_after_deletion, is_finished, is_own,
+    is_replaced, reported, stop, waiting,
 };
 use super::request::updated_spec;
 use crate::build::node_op::{recovery_name, recovery_node_op, recovery_spec};
@@ -106,10 +106,6 @@ fn is_unfinished(recovery: &RecoveryStatus) -> bool {
 pub(super) fn own_node_op<'a>(observed: &Observed<'a>) -> Option<&'a NodeOp> {
     let node_op = observed.recovery_op;
     node_op.filter(|node_op| is_own(node_op, observed.upgrade))
-}
-
-pub(super) fn is_finished(node_op: &NodeOp) -> bool {
-    reported(node_op).is_some_and(|status| has_finished(&status.conditions))
 }
 
 fn has_failed(node_op: &NodeOp) -> bool {

@@ -17,8 +17,7 @@ use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::change::{Change, Edit, is_retry};
-use super::rollback;
-use crate::status::is_terminal;
+use crate::status::{is_terminal, may_have_booted_image};
 
 /// Returns `true` if the upgrade requests work that the latest NodeOp does not cover.
 pub(crate) fn needs_new_node_op(upgrade: &NodeOpUpgrade) -> bool {
@@ -69,9 +68,25 @@ pub(super) fn pending_retry<'a>(
 /// upgrade.
 pub(crate) fn yields_to_later_upgrades(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.spec.rollout.include_new_nodes
-        || rollback::is_requested_late(upgrade)
+        || requests_late_rollback(upgrade)
         || upgrade.status.as_ref().is_some_and(is_terminal)
             && Change::classify(upgrade) == Change::Replace
+}
+
+/// Returns `true` if `rollbackOnFailure` was set on an upgrade that had already failed, and the
+/// rollback has not started.
+pub(super) fn requests_late_rollback(upgrade: &NodeOpUpgrade) -> bool {
+    upgrade.spec.rollback_on_failure
+        && upgrade.status.as_ref().is_some_and(|status| {
+            is_terminal(status)
+                && status.rollback.is_none()
+                && status.node_statuses.values().any(may_have_booted_image)
+        })
+}
+
+/// Returns `true` if an upgrade is finished and no new work is requested.
+pub(crate) fn is_finished(upgrade: &NodeOpUpgrade) -> bool {
+    upgrade.status.as_ref().is_some_and(is_terminal) && !needs_new_node_op(upgrade)
 }
 
 fn accepted(upgrade: &NodeOpUpgrade) -> Option<&AcceptedRequest> {

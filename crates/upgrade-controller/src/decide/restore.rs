@@ -9,8 +9,7 @@ use kube::ResourceExt as _;
 use operator_runtime::names::short_hash;
 use serde_json::{Value, json};
 
-use super::is_finished;
-use super::request::accept;
+use super::request::{accept, is_finished};
 use crate::status;
 
 /// Returns a hash of what is installed where. It is part of stored records, and must not change.

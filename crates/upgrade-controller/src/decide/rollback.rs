@@ -23,12 +23,12 @@ use operator_runtime::conditions;
 
 use super::change::Change;
 use super::plan::{
-    Action, DELETION_POLL, Observed, Plan, Then, act, is_own, is_replaced, is_running, reported,
-    waiting,
+    Action, DELETION_POLL, Observed, Plan, Then, act, is_finished, is_own, is_replaced, is_running,
+    reported, waiting,
 };
-use super::recovery::is_finished;
+use super::request::requests_late_rollback;
 use crate::build::node_op::{rollback_name, rollback_node_op, updated_rollback_spec};
-use crate::status::{self, is_terminal, may_have_booted_image};
+use crate::status::{self, may_have_booted_image};
 
 /// Continues an upgrade whose request needs no new NodeOp. `status` and `then` are the result that
 /// the upgrade would have without a rollback.
@@ -72,23 +72,12 @@ pub(super) fn follow(
     }
 }
 
-/// Returns `true` if the field was set on an upgrade that had already failed, and the rollback has
-/// not started.
-pub(super) fn is_requested_late(upgrade: &NodeOpUpgrade) -> bool {
-    upgrade.spec.rollback_on_failure
-        && upgrade.status.as_ref().is_some_and(|status| {
-            is_terminal(status)
-                && status.rollback.is_none()
-                && status.node_statuses.values().any(may_have_booted_image)
-        })
-}
-
 /// Returns the first state of the rollback, if one is due.
 fn begin(observed: &Observed<'_>, status: &NodeOpUpgradeStatus) -> Option<RollbackStatus> {
     let spec = &observed.upgrade.spec;
     let has_failed = conditions::is_true(&status.conditions, types::FAILED);
     // One commit may set the field in the upgrades of all past versions.
-    let is_obsolete = is_requested_late(observed.upgrade)
+    let is_obsolete = requests_late_rollback(observed.upgrade)
         && (status.covered_by.is_some() || observed.precedence.superseding.is_some());
     if !spec.rollback_on_failure || !has_failed || is_obsolete {
         return None;
