@@ -12,16 +12,16 @@ use crate::resources::PodResources;
 use crate::rollout::Rollout;
 
 mod drain;
-mod rollback;
+mod follow_up;
 mod status;
 mod version;
 
 pub use crate::concurrency::Concurrency;
 pub use drain::UpgradeDrainOptions;
-pub use rollback::{RollbackNode, RollbackPhase, RollbackStatus};
+pub use follow_up::FollowUpStatus;
 pub use status::{
-    AcceptedRequest, Deferral, HistoryEntry, NodeOpUpgradeStatus, PendingRetry, RecoveryNode,
-    RecoveryStatus, UpgradePhase, UpgradeResult,
+    AcceptedRequest, Deferral, HistoryEntry, NodeOpUpgradeStatus, PendingRetry, UpgradePhase,
+    UpgradeResult,
 };
 pub use version::target_version;
 
@@ -75,7 +75,7 @@ pub use version::target_version;
     printcolumn(
         name = "Rolled-Back",
         type_ = "string",
-        json_path = ".status.rollback.rolledBack",
+        json_path = ".status.rolledBack",
         description = "Failed nodes that are back on their previous image"
     ),
     printcolumn(

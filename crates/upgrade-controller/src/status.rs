@@ -285,20 +285,9 @@ fn with_done_nodes(
 /// Adds the upgrade's result to its history. A later result for the same image replaces the entry,
 /// except that `NothingToDo` never replaces `Installed`.
 fn add_history_entry(status: &mut NodeOpUpgradeStatus, image: String, digest: Option<String>) {
-    let recovery = status
-        .recovery
-        .iter()
-        .flat_map(|recovery| &recovery.nodes)
-        .map(|(name, node)| (name, node.phase, node.reason));
-    let nodes: Vec<_> = status
-        .node_statuses
-        .iter()
-        .map(|(name, node)| (name, node.phase, node.reason))
-        .chain(recovery)
-        .collect();
-    let is_installed = nodes.iter().any(|(_, phase, reason)| {
-        *phase == NodePhase::Completed && *reason != Some(NodeReason::Skipped)
-    });
+    let recovery = status.recovery.iter().flat_map(|recovery| &recovery.nodes);
+    let nodes: Vec<_> = status.node_statuses.iter().chain(recovery).collect();
+    let is_installed = nodes.iter().any(|(_, node)| node.has_succeeded());
     let failed = conditions::find(&status.conditions, types::FAILED);
     let result = match failed.filter(|failed| failed.status == "True") {
         None if is_installed => UpgradeResult::Installed,
@@ -312,10 +301,10 @@ fn add_history_entry(status: &mut NodeOpUpgradeStatus, image: String, digest: Op
     }
     let failed_nodes: Vec<String> = nodes
         .iter()
-        .filter(|(_, phase, reason)| {
-            *phase == NodePhase::Failed && *reason != Some(NodeReason::Replaced)
+        .filter(|(_, node)| {
+            node.phase == NodePhase::Failed && node.reason != Some(NodeReason::Replaced)
         })
-        .map(|(name, ..)| (*name).clone())
+        .map(|(name, _)| (*name).clone())
         .take(MAX_FAILED_NODES)
         .collect();
     let resolved = status.image.as_ref().and_then(|image| image.digest.clone());

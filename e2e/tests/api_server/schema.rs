@@ -208,7 +208,7 @@ async fn kubectl_get_shows_status_columns() {
     });
     let status = json!({"phase": "Running", "message": "busy", "current": "node-b", "step": "iso",
                         "conditions": conditions, "targetVersion": "v1",
-                        "rollback": {"rolledBack": "node-a"},
+                        "rolledBack": "node-a",
                         "summary": {"total": 5, "completed": 3, "done": "3/5", "failed": 1}});
     let shown = [
         (

@@ -498,6 +498,11 @@ impl NodeStatus {
         self.report.as_deref().and_then(code_of) == Some(UpgradeCode::UpToDate)
     }
 
+    /// Returns `true` if the node is Completed, and was not skipped.
+    pub fn has_succeeded(&self) -> bool {
+        self.phase == NodePhase::Completed && self.reason != Some(NodeReason::Skipped)
+    }
+
     /// Returns `true` if the node has failed after its command had started. In an upgrade, only a
     /// retry or a new image accepts such a failure (G10).
     pub fn has_failed_after_command(&self) -> bool {

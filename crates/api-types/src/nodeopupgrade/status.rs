@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{NodeOpUpgradeSpec, RollbackPhase, RollbackStatus};
+use super::{FollowUpStatus, NodeOpUpgradeSpec};
 use crate::nodeop::{
     NodeCounts, NodePhase, NodeReason, NodeState, NodeStatus, Phase, ResolvedImage, digest_in,
 };
@@ -77,12 +77,17 @@ pub struct NodeOpUpgradeStatus {
     /// The upgrade of the recovery system that follows that of the active system. Not set before
     /// all nodes have completed the latter.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub recovery: Option<RecoveryStatus>,
+    pub recovery: Option<FollowUpStatus>,
 
     /// The rollback of the failed nodes. Only set if the upgrade has failed with
     /// rollbackOnFailure, after it had started to change a node.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub rollback: Option<RollbackStatus>,
+    pub rollback: Option<FollowUpStatus>,
+
+    /// The nodes that the rollback has returned to their previous image, as one line that is
+    /// truncated if there are many.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rolled_back: Option<String>,
 
     /// A later upgrade, as NAMESPACE/NAME. Set once later upgrades have succeeded on all nodes that
     /// this one has left after a failure, or else on all of its nodes. Alerts and dashboards then
@@ -118,7 +123,7 @@ impl NodeOpUpgradeStatus {
         self.rollback
             .as_ref()
             .and_then(|rollback| rollback.nodes.get(node))
-            .is_some_and(|node| node.phase == RollbackPhase::RolledBack)
+            .is_some_and(NodeStatus::has_succeeded)
     }
 
     /// Returns `true` if the history shows this image as completed, so that an edit may return to
@@ -139,16 +144,14 @@ impl NodeOpUpgradeStatus {
         let recovery = self
             .recovery
             .iter()
-            .flat_map(|recovery| recovery.nodes.values())
-            .map(|node| (node.phase, node.reason));
+            .flat_map(|recovery| recovery.nodes.values());
         self.node_statuses
             .values()
             .filter(|node| node.state != Some(NodeState::NotStarted))
-            .map(|node| (node.phase, node.reason))
             .chain(recovery)
-            .any(|(phase, reason)| match phase {
+            .any(|node| match node.phase {
                 NodePhase::Pending | NodePhase::Preflight => false,
-                NodePhase::Completed => reason != Some(NodeReason::Skipped),
+                NodePhase::Completed => node.has_succeeded(),
                 NodePhase::Running | NodePhase::Failed => true,
             })
     }
@@ -170,45 +173,6 @@ impl NodeOpUpgradeStatus {
         let is_in_use = has_succeeded || self.recovery.is_some();
         image.filter(|image| is_in_use && image.digest.is_some())
     }
-}
-
-/// The upgrade of the recovery system that follows that of the active system.
-#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct RecoveryStatus {
-    /// The NodeOp that writes the recovery system, in the same namespace.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub node_op_name: Option<String>,
-
-    /// The state of each node's recovery system, keyed by node name.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
-    pub nodes: BTreeMap<String, RecoveryNode>,
-}
-
-/// The state of one node's recovery system.
-#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct RecoveryNode {
-    /// Pending, Preflight, Running, Completed or Failed. A skipped node is Completed.
-    pub phase: NodePhase,
-
-    /// The reason for the node's wait or result, as in nodeStatuses.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "String")]
-    pub reason: Option<NodeReason>,
-
-    /// What the node waits for, or why it was skipped or has failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub message: Option<String>,
-
-    /// Time at which this entry last changed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub last_updated: Option<Time>,
-
-    /// The UID of the Node, used to detect that another machine has taken its name.
-    #[serde(rename = "nodeUID", skip_serializing_if = "Option::is_none")]
-    pub node_uid: Option<String>,
 }
 
 /// An image and the result of the upgrade to it.

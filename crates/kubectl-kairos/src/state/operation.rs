@@ -10,7 +10,7 @@ use api_types::nodeop::{
     NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, main_failure,
 };
 use api_types::nodeopupgrade::{
-    Deferral, NodeOpUpgrade, NodeOpUpgradeStatus, RollbackPhase, UpgradePhase,
+    Deferral, FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -171,29 +171,15 @@ impl Operation {
             }
             let active = self.status.node_statuses.get(name);
             let entry = NodeStatus {
-                phase: node.phase,
-                reason: node.reason,
-                message: node.message.clone(),
-                last_updated: node.last_updated.clone(),
                 warnings: active
                     .map(|active| active.warnings.clone())
                     .unwrap_or_default(),
-                ..NodeStatus::default()
+                ..node.clone()
             };
             stage.status.node_statuses.insert(name.clone(), entry);
         }
         stage.status.summary = Some(counts);
         Some(stage)
-    }
-
-    /// Returns the names of the nodes whose rollback has this phase.
-    pub(crate) fn rollback_nodes(&self, phase: RollbackPhase) -> Vec<&str> {
-        self.status
-            .rollback
-            .iter()
-            .flat_map(|rollback| rollback.nodes_in(phase))
-            .map(String::as_str)
-            .collect()
     }
 
     /// Returns `true` if the upgrade has failed, and its failed nodes are being rolled back.
@@ -272,7 +258,13 @@ impl Operation {
             plural(counts.total, "node")
         );
         let failed = (counts.failed > 0).then(|| format!("{} failed", counts.failed));
-        let rolled_back = match self.rollback_nodes(RollbackPhase::RolledBack).len() {
+        let rolled_back = match self
+            .status
+            .rollback
+            .iter()
+            .flat_map(FollowUpStatus::succeeded)
+            .count()
+        {
             0 => None,
             count => Some(format!("{count} rolled back")),
         };

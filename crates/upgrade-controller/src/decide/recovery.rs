@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use api_types::conditions::{Reason, types};
 use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus, ResolvedImage};
-use api_types::nodeopupgrade::{NodeOpUpgradeStatus, RecoveryNode, RecoveryStatus, UpgradePhase};
+use api_types::nodeopupgrade::{FollowUpStatus, NodeOpUpgradeStatus, UpgradePhase};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_runtime::conditions;
@@ -95,7 +95,7 @@ pub(super) fn has_stopped(observed: &Observed<'_>) -> bool {
 }
 
 /// Returns `true` if a NodeOp has been created, and has not succeeded on all of its nodes.
-fn is_unfinished(recovery: &RecoveryStatus) -> bool {
+fn is_unfinished(recovery: &FollowUpStatus) -> bool {
     recovery.node_op_name.is_some()
         && recovery
             .nodes
@@ -116,8 +116,8 @@ fn has_failed(node_op: &NodeOp) -> bool {
 /// Returns the nodes whose recovery system is still to be written, each with a new status entry.
 fn remaining_nodes(
     active: &BTreeMap<String, NodeStatus>,
-    recovery: &RecoveryStatus,
-) -> BTreeMap<String, RecoveryNode> {
+    recovery: &FollowUpStatus,
+) -> BTreeMap<String, NodeStatus> {
     let is_remaining = |(name, entry): &(&String, &NodeStatus)| {
         let is_done = recovery.nodes.get(*name).is_some_and(|node| {
             let uids = node.node_uid.as_ref().zip(entry.node_uid.as_ref());
@@ -126,9 +126,9 @@ fn remaining_nodes(
         may_run_image(entry) && !is_done
     };
     let pending = |(name, entry): (&String, &NodeStatus)| {
-        let node = RecoveryNode {
+        let node = NodeStatus {
             node_uid: entry.node_uid.clone(),
-            ..RecoveryNode::default()
+            ..NodeStatus::default()
         };
         (name.clone(), node)
     };
@@ -146,7 +146,7 @@ fn may_run_image(entry: &NodeStatus) -> bool {
 }
 
 /// Copies the state of the NodeOp's nodes to the status.
-pub(super) fn mirror(recovery: &mut RecoveryStatus, node_op: &NodeOp) {
+pub(super) fn mirror(recovery: &mut FollowUpStatus, node_op: &NodeOp) {
     recovery.node_op_name = Some(node_op.name_any());
     let Some(reported) = reported(node_op) else {
         return;
@@ -165,12 +165,9 @@ pub(super) fn mirror(recovery: &mut RecoveryStatus, node_op: &NodeOp) {
     for name in &node_op.spec.include_nodes {
         let entry = reported.node_statuses.get(name).unwrap_or(&without_entry);
         if let Some(node) = recovery.nodes.get_mut(name) {
-            *node = RecoveryNode {
-                phase: entry.phase,
-                reason: entry.reason,
-                message: entry.message.clone(),
-                last_updated: entry.last_updated.clone(),
+            *node = NodeStatus {
                 node_uid: node.node_uid.take(),
+                ..FollowUpStatus::entry(entry)
             };
         }
     }
@@ -181,7 +178,7 @@ fn start(
     observed: &Observed<'_>,
     mut status: NodeOpUpgradeStatus,
     active: &NodeOp,
-    remaining: BTreeMap<String, RecoveryNode>,
+    remaining: BTreeMap<String, NodeStatus>,
     now: Timestamp,
 ) -> Plan {
     let upgrade = observed.upgrade;

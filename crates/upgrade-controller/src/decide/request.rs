@@ -8,8 +8,8 @@ use api_types::conditions::{Reason, types};
 use api_types::names::ANNOTATION_RETRY_NODES;
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase, NodeReason, NodeStatus, ResolvedImage};
 use api_types::nodeopupgrade::{
-    AcceptedRequest, Deferral, NodeOpUpgrade, NodeOpUpgradeSpec, NodeOpUpgradeStatus, PendingRetry,
-    RecoveryStatus,
+    AcceptedRequest, Deferral, FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeSpec,
+    NodeOpUpgradeStatus, PendingRetry,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -240,12 +240,12 @@ pub(super) fn carried_over_nodes(upgrade: &NodeOpUpgrade) -> BTreeMap<String, No
 }
 
 /// Returns the recovery systems that the next NodeOps need not write again.
-pub(super) fn carried_over_recovery(upgrade: &NodeOpUpgrade) -> Option<RecoveryStatus> {
+pub(super) fn carried_over_recovery(upgrade: &NodeOpUpgrade) -> Option<FollowUpStatus> {
     let mut nodes = upgrade.status.as_ref()?.recovery.as_ref()?.nodes.clone();
     // A node that was skipped may get the image this time.
     nodes.retain(|_, node| node.phase == NodePhase::Completed && node.reason.is_none());
     let stays_done = Edit::since(accepted(upgrade)?, upgrade).keeps_installation();
-    stays_done.then_some(RecoveryStatus {
+    stays_done.then_some(FollowUpStatus {
         node_op_name: None,
         nodes,
     })

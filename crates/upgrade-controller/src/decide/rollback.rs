@@ -14,9 +14,7 @@
 
 use api_types::conditions::{Reason, types};
 use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus};
-use api_types::nodeopupgrade::{
-    NodeOpUpgrade, NodeOpUpgradeStatus, RollbackNode, RollbackPhase, RollbackStatus, UpgradePhase,
-};
+use api_types::nodeopupgrade::{FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_runtime::conditions;
@@ -73,7 +71,7 @@ pub(super) fn follow(
 }
 
 /// Returns the first state of the rollback, if one is due.
-fn begin(observed: &Observed<'_>, status: &NodeOpUpgradeStatus) -> Option<RollbackStatus> {
+fn begin(observed: &Observed<'_>, status: &NodeOpUpgradeStatus) -> Option<FollowUpStatus> {
     let spec = &observed.upgrade.spec;
     let has_failed = conditions::is_true(&status.conditions, types::FAILED);
     // One commit may set the field in the upgrades of all past versions.
@@ -82,14 +80,14 @@ fn begin(observed: &Observed<'_>, status: &NodeOpUpgradeStatus) -> Option<Rollba
     if !spec.rollback_on_failure || !has_failed || is_obsolete {
         return None;
     }
-    let rollback = RollbackStatus {
+    let rollback = FollowUpStatus {
         nodes: status
             .node_statuses
             .iter()
             .filter(|(_, entry)| may_have_booted_image(entry))
-            .map(|(name, _)| (name.clone(), RollbackNode::default()))
+            .map(|(name, _)| (name.clone(), NodeStatus::default()))
             .collect(),
-        ..RollbackStatus::default()
+        ..FollowUpStatus::default()
     };
     (!rollback.nodes.is_empty()).then_some(rollback)
 }
@@ -101,7 +99,7 @@ fn own_node_op<'a>(observed: &Observed<'a>) -> Option<&'a NodeOp> {
 
 /// Returns the request that creates the NodeOp. Ends the rollback instead if that is impossible, or
 /// no longer wanted.
-fn create(observed: &Observed<'_>, rollback: &mut RollbackStatus) -> Option<Action> {
+fn create(observed: &Observed<'_>, rollback: &mut FollowUpStatus) -> Option<Action> {
     let upgrade = observed.upgrade;
     let name = rollback_name(upgrade);
     // The nodes have pulled the agent of the upgrade, and may be unable to pull a newer one.
@@ -110,18 +108,15 @@ fn create(observed: &Observed<'_>, rollback: &mut RollbackStatus) -> Option<Acti
         .filter(|node_op| is_own(node_op, upgrade))
         .and_then(|node_op| node_op.spec.advanced.agent_image.as_deref())
         .or(observed.settings.agent_image.as_deref());
-    let (phase, why) = match agent_image {
-        _ if rollback.node_op_name.is_some() => (
-            RollbackPhase::Failed,
-            format!("The NodeOp {name} was deleted before it finished."),
-        ),
-        _ if !upgrade.spec.rollback_on_failure => (RollbackPhase::Skipped, STOPPED.to_owned()),
-        _ if observed.rollback_op.is_some() => (
-            RollbackPhase::Failed,
-            format!("Another NodeOp has the name {name}."),
-        ),
-        None => (
-            RollbackPhase::Failed,
+    let result = match agent_image {
+        _ if rollback.node_op_name.is_some() => {
+            failed(format!("The NodeOp {name} was deleted before it finished."))
+        }
+        _ if !upgrade.spec.rollback_on_failure => skipped(STOPPED),
+        _ if observed.rollback_op.is_some() => {
+            failed(format!("Another NodeOp has the name {name}."))
+        }
+        None => failed(
             "The upgrade-controller does not know the image of the node agent (--agent-image)."
                 .to_owned(),
         ),
@@ -131,22 +126,37 @@ fn create(observed: &Observed<'_>, rollback: &mut RollbackStatus) -> Option<Acti
             return Some(Action::Create(Box::new(node_op)));
         }
     };
-    end(rollback, phase, &why);
+    end(rollback, &result);
     None
 }
 
 /// Why a node is skipped after the user has withdrawn the request.
 const STOPPED: &str = "An edit or a retry has stopped the rollback.";
 
+fn skipped(why: &str) -> NodeStatus {
+    NodeStatus {
+        phase: NodePhase::Completed,
+        reason: Some(NodeReason::Skipped),
+        message: Some(why.to_owned()),
+        ..NodeStatus::default()
+    }
+}
+
+fn failed(why: String) -> NodeStatus {
+    NodeStatus {
+        phase: NodePhase::Failed,
+        message: Some(why),
+        ..NodeStatus::default()
+    }
+}
+
 /// Gives this result to all nodes that have none.
-fn end(rollback: &mut RollbackStatus, phase: RollbackPhase, why: &str) {
+fn end(rollback: &mut FollowUpStatus, result: &NodeStatus) {
     for node in rollback.nodes.values_mut() {
         if !node.phase.is_terminal() {
-            *node = RollbackNode {
-                phase,
-                message: Some(why.to_owned()),
+            *node = NodeStatus {
                 last_updated: node.last_updated.take(),
-                ..RollbackNode::default()
+                ..result.clone()
             };
         }
     }
@@ -191,7 +201,7 @@ pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
     let mut rollback = stored.rollback.clone().unwrap_or_default();
     mirror(&mut rollback, node_op);
     if !is_running(node_op) {
-        end(&mut rollback, RollbackPhase::Skipped, STOPPED);
+        end(&mut rollback, &skipped(STOPPED));
         rollback.node_op_name = None;
     }
     let is_saved = stored.rollback.as_ref() == Some(&rollback);
@@ -233,7 +243,7 @@ pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
 }
 
 /// Copies the state of the NodeOp's nodes to the status.
-fn mirror(rollback: &mut RollbackStatus, node_op: &NodeOp) {
+fn mirror(rollback: &mut FollowUpStatus, node_op: &NodeOp) {
     rollback.node_op_name = Some(node_op.name_any());
     let Some(reported) = reported(node_op) else {
         return;
@@ -243,7 +253,7 @@ fn mirror(rollback: &mut RollbackStatus, node_op: &NodeOp) {
             *node = to_rollback_node(entry);
         } else if !is_finished(node_op) {
             // A node without a slot loses its status entry during a pause, for example.
-            *node = RollbackNode::default();
+            *node = NodeStatus::default();
         }
     }
     if is_finished(node_op) {
@@ -254,36 +264,30 @@ fn mirror(rollback: &mut RollbackStatus, node_op: &NodeOp) {
         } else {
             "The Node no longer exists."
         };
-        end(rollback, RollbackPhase::Skipped, why);
+        end(rollback, &skipped(why));
     }
 }
 
-fn to_rollback_node(entry: &NodeStatus) -> RollbackNode {
-    let message = entry.message.as_deref();
-    let (phase, message) = match (entry.phase, entry.reason) {
-        (NodePhase::Pending, _) => (RollbackPhase::Pending, message),
-        (NodePhase::Preflight | NodePhase::Running, _) => (RollbackPhase::Running, message),
-        (NodePhase::Completed, Some(NodeReason::Skipped)) => (
-            RollbackPhase::Skipped,
-            message.map(|message| message.trim_start_matches("Skipped: ")),
-        ),
+fn to_rollback_node(entry: &NodeStatus) -> NodeStatus {
+    let skipped = |why| NodeStatus {
+        last_updated: entry.last_updated.clone(),
+        ..skipped(why)
+    };
+    match (entry.phase, entry.reason) {
+        (NodePhase::Failed, Some(NodeReason::Replaced)) => skipped(STOPPED),
+        (NodePhase::Completed, Some(NodeReason::Skipped)) => {
+            let message = entry.message.as_deref().unwrap_or_default();
+            skipped(message.trim_start_matches("Skipped: "))
+        }
         // The drain may have moved a broken Pod to a node that has succeeded, and keeps the image.
-        (NodePhase::Completed, _) => (
-            RollbackPhase::RolledBack,
-            entry
+        (NodePhase::Completed, _) => NodeStatus {
+            message: entry
                 .warnings
                 .iter()
                 .find(|warning| warning.reason == NodeReason::WorkloadsNotReady)
-                .map(|warning| warning.message.as_str()),
-        ),
-        (NodePhase::Failed, Some(NodeReason::Replaced)) => (RollbackPhase::Skipped, Some(STOPPED)),
-        (NodePhase::Failed, _) => (RollbackPhase::Failed, message),
-    };
-    RollbackNode {
-        phase,
-        step: entry.step,
-        reason: entry.reason,
-        message: message.map(str::to_owned),
-        last_updated: entry.last_updated.clone(),
+                .map(|warning| warning.message.clone()),
+            ..FollowUpStatus::entry(entry)
+        },
+        _ => FollowUpStatus::entry(entry),
     }
 }

@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use api_types::conditions::{Reason, has_finished, types};
 use api_types::monitoring::{RolloutState, next_window, nodes_by_state, notable_nodes, since};
 use api_types::nodeop::{FallbackPhase, NodePhase, NodeStatus, NodeStep};
-use api_types::nodeopupgrade::{
-    NodeOpUpgrade, NodeOpUpgradeStatus, RollbackPhase, UpgradePhase, target_version,
-};
+use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, target_version};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::conditions;
@@ -140,11 +138,11 @@ fn rollback_state(
         .and_then(|rollback| Some(rollback.nodes.get(name)?.phase));
     let fallback = entry.fallback.as_ref().map(|fallback| fallback.phase);
     Some(match (rollback, fallback) {
-        (Some(RollbackPhase::RolledBack), _) => "RolledBack",
-        (Some(RollbackPhase::Pending | RollbackPhase::Running), _) => "RollingBack",
+        _ if status.is_rolled_back(name) => "RolledBack",
+        (Some(NodePhase::Pending | NodePhase::Preflight | NodePhase::Running), _) => "RollingBack",
         (_, Some(FallbackPhase::Pending)) => "FallbackPending",
         _ if entry.has_fallen_back() => "FellBack",
-        (Some(RollbackPhase::Skipped | RollbackPhase::Failed), _) => "NotRolledBack",
+        (Some(NodePhase::Completed | NodePhase::Failed), _) => "NotRolledBack",
         (None, _) => return None,
     })
 }

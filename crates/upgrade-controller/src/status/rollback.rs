@@ -7,12 +7,11 @@
 
 use api_types::conditions::{Reason, types};
 use api_types::nodeop::{
-    CordonOwner, FallbackPhase, NodeOp, NodeReason, NodeState, NodeStatus, RebootStatus,
+    CordonOwner, FallbackPhase, NodeOp, NodePhase, NodeReason, NodeState, NodeStatus, RebootStatus,
     held_up_nodes, main_failure,
 };
 use api_types::nodeopupgrade::{
-    Deferral, NodeOpUpgrade, NodeOpUpgradeStatus, RollbackNode, RollbackPhase, RollbackStatus,
-    UpgradePhase,
+    Deferral, FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -100,7 +99,7 @@ pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeO
 pub(crate) fn with_rollback(
     mut status: NodeOpUpgradeStatus,
     upgrade: &NodeOpUpgrade,
-    mut rollback: RollbackStatus,
+    rollback: FollowUpStatus,
     node_op: Option<&NodeOp>,
     now: Timestamp,
 ) -> NodeOpUpgradeStatus {
@@ -109,8 +108,8 @@ pub(crate) fn with_rollback(
             describe_node(name, entry, node);
         }
     }
-    let rolled_back: Vec<&String> = rollback.nodes_in(RollbackPhase::RolledBack).collect();
-    rollback.rolled_back = (!rolled_back.is_empty()).then(|| names(&rolled_back));
+    let rolled_back: Vec<&String> = rollback.succeeded().collect();
+    status.rolled_back = (!rolled_back.is_empty()).then(|| names(&rolled_back));
     let cause = cause(&status);
     let mut status = if rollback.is_finished() {
         finished(status, upgrade, &rollback, &cause, now)
@@ -135,18 +134,20 @@ pub(super) fn rolled_back_among(status: &NodeOpUpgradeStatus, failed: &[String])
         .collect()
 }
 
-fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &RollbackNode) {
+fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &NodeStatus) {
     let why = rollback.message.as_deref().unwrap_or_default();
     let fallback = describe_fallback(name, entry);
     let state = match rollback.phase {
         // "Rolled back" would sound like a second step back.
-        RollbackPhase::Pending | RollbackPhase::Running if entry.has_fallen_back() => {
+        NodePhase::Pending | NodePhase::Preflight | NodePhase::Running
+            if entry.has_fallen_back() =>
+        {
             "The rollback verifies the node's fallback, and makes it permanent.".to_owned()
         }
-        RollbackPhase::Pending | RollbackPhase::Running => {
+        NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => {
             "The node is being rolled back.".to_owned()
         }
-        RollbackPhase::RolledBack => {
+        NodePhase::Completed if rollback.has_succeeded() => {
             entry
                 .cordon
                 .take_if(|owner| *owner != CordonOwner::Administrator);
@@ -159,14 +160,14 @@ fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &RollbackNode) {
             let damage = remaining_damage(rollback).unwrap_or_default();
             format!("{outcome}{cordon}{damage} {NEXT_STEP}")
         }
-        RollbackPhase::Skipped => format!("The node was not rolled back. {why}{fallback}"),
-        RollbackPhase::Failed => format!("The rollback has failed too. {why}{fallback}"),
+        NodePhase::Completed => format!("The node was not rolled back. {why}{fallback}"),
+        NodePhase::Failed => format!("The rollback has failed too. {why}{fallback}"),
     };
     entry.message = Some(format!("{}. {state}", failure(entry)));
 }
 
 /// Returns a space and the sentences about the workloads that a rollback has not brought back.
-fn remaining_damage(rollback: &RollbackNode) -> Option<String> {
+fn remaining_damage(rollback: &NodeStatus) -> Option<String> {
     let warning = rollback.message.as_ref()?;
     Some(format!(" The damage is not over. {warning}"))
 }
@@ -203,7 +204,7 @@ fn cause(status: &NodeOpUpgradeStatus) -> String {
 fn in_progress(
     mut status: NodeOpUpgradeStatus,
     upgrade: &NodeOpUpgrade,
-    rollback: &RollbackStatus,
+    rollback: &FollowUpStatus,
     node_op: Option<&NodeOp>,
     cause: &str,
     now: Timestamp,
@@ -254,7 +255,7 @@ fn in_progress(
 fn finished(
     mut status: NodeOpUpgradeStatus,
     upgrade: &NodeOpUpgrade,
-    rollback: &RollbackStatus,
+    rollback: &FollowUpStatus,
     cause: &str,
     now: Timestamp,
 ) -> NodeOpUpgradeStatus {
@@ -266,18 +267,23 @@ fn finished(
             stored
                 .rollback
                 .as_ref()
-                .is_some_and(RollbackStatus::is_finished)
+                .is_some_and(FollowUpStatus::is_finished)
         })
         .and_then(|stored| stored.completion_time.clone());
     status.completion_time = first_reported.or(Some(Time(now)));
     status.current = None;
-    let rolled_back = rollback
+    let rolled_back = status
         .rolled_back
         .as_ref()
         .map(|names| format!(" Rolled back to the previous image: {names}."))
         .unwrap_or_default();
-    let problem = |phase| rollback.nodes.iter().find(|(_, node)| node.phase == phase);
-    let (reason, rest) = match problem(RollbackPhase::Failed).or(problem(RollbackPhase::Skipped)) {
+    let problem = |phase| {
+        rollback
+            .nodes
+            .iter()
+            .find(|(_, node)| node.phase == phase && !node.has_succeeded())
+    };
+    let (reason, rest) = match problem(NodePhase::Failed).or(problem(NodePhase::Completed)) {
         None => {
             let damage = rollback.nodes.values().find_map(remaining_damage);
             let rest = format!("{} {NEXT_STEP}", damage.unwrap_or_default());
@@ -286,7 +292,7 @@ fn finished(
         Some((name, node)) => {
             // The advice of the NodeOp, such as to raise a timeout, starts no second rollback.
             let (what, next_step) = match node.phase {
-                RollbackPhase::Failed => (
+                NodePhase::Failed => (
                     format!("The rollback of {name} has failed too."),
                     format!(
                         " The rollback is not repeated. Run `kubectl kairos rollback {name}` \

@@ -3,7 +3,7 @@
 
 use api_types::conditions::{Reason, has_finished, types};
 use api_types::nodeop::{FallbackPhase, NodePhase, NodeReason, NodeStatus};
-use api_types::nodeopupgrade::{Deferral, NodeOpUpgradeStatus, RollbackPhase, UpgradePhase};
+use api_types::nodeopupgrade::{Deferral, NodeOpUpgradeStatus, UpgradePhase};
 use operator_runtime::conditions;
 
 use crate::node_result::NodeResult;
@@ -169,9 +169,11 @@ fn rollbacks<'a>(
             let message = after.node_statuses.get(name)?.message.as_deref()?;
             let note = format!("{name}: {message}");
             let report = match node.phase {
-                RollbackPhase::Pending | RollbackPhase::Running => return None,
-                RollbackPhase::RolledBack => Report::normal("NodeRolledBack", note),
-                RollbackPhase::Skipped | RollbackPhase::Failed => {
+                NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => return None,
+                NodePhase::Completed if node.has_succeeded() => {
+                    Report::normal("NodeRolledBack", note)
+                }
+                NodePhase::Completed | NodePhase::Failed => {
                     Report::warning(Reason::RollbackFailed.as_str(), note)
                 }
             };

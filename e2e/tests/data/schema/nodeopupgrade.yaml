@@ -56,9 +56,9 @@
       nodeOpName: up-recovery-01234
       nodes:
         node-a: {phase: Failed, reason: CommandFailed, message: no space, nodeUID: a-1}
+    rolledBack: node-b
     rollback:
       nodeOpName: up-rollback-01234
-      rolledBack: node-b
       nodes:
         node-c: {phase: Running, step: Draining, reason: DrainBlocked, message: a PDB, lastUpdated: "2026-01-01T00:00:03Z"}
     conditions:

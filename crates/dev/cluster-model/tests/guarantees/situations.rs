@@ -166,7 +166,8 @@ mod rollback {
     fn assert_rolled_back(ending: &Ending, node: &str) {
         let machine = &ending.machines[node];
         assert_eq!((&*machine.version, machine.is_cordoned), ("v1", false));
-        assert_eq!(rollback_phase(ending, node), "RolledBack");
+        assert_eq!(rollback_phase(ending, node), "Completed");
+        assert!(ending.status["rollback"]["nodes"][node]["reason"].is_null());
         assert_eq!(ending.status["phase"], "Failed");
     }
 

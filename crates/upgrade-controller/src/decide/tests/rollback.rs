@@ -1,7 +1,6 @@
 //! `spec.rollbackOnFailure`. The cluster model has the cases that need nodes.
 
-use api_types::nodeop::NodeOpSpec;
-use api_types::nodeopupgrade::RollbackPhase;
+use api_types::nodeop::{NodeOpSpec, NodeReason};
 
 use super::*;
 
@@ -21,8 +20,8 @@ impl Fixture {
         &self.rollback_op.as_ref().unwrap().spec
     }
 
-    fn rollback_phase(&self, node: &str) -> RollbackPhase {
-        self.status().rollback.as_ref().unwrap().nodes[node].phase
+    fn rollback_reason(&self, node: &str) -> Option<NodeReason> {
+        self.status().rollback.as_ref().unwrap().nodes[node].reason
     }
 
     fn message(&self) -> &str {
@@ -361,7 +360,7 @@ fn unset_field_stops_rollback() {
     fixture.edit("image: i");
     assert_eq!(fixture.reconcile(), "replaced rollback");
     fixture.report_rollback(REPLACED, "b: {phase: Failed, reason: Replaced}");
-    assert_eq!(fixture.rollback_phase("b"), RollbackPhase::Skipped);
+    assert_eq!(fixture.rollback_reason("b"), Some(NodeReason::Skipped));
     assert_eq!(fixture.status().phase, Some(UpgradePhase::Failed));
 }
 

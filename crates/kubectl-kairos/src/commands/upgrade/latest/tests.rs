@@ -825,7 +825,7 @@ mod failures {
                              b: {phase: Failed, reason: DrainTimedOut, state: Unchanged}}";
     const ROLLED_BACK: &str = "nodeStatuses: {a: {phase: Failed, state: Unverified}, \
                                b: {phase: Failed, state: NotStarted}}\n\
-                               rollback: {nodes: {a: {phase: RolledBack}}}";
+                               rollback: {nodes: {a: {phase: Completed}}}";
 
     #[tokio::test]
     async fn unchanged_nodes_go_on_after_one_day() {
