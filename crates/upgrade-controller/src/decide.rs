@@ -47,7 +47,7 @@ const FINALIZER_ORPHAN: &str = "orphan";
 /// Decides what one reconcile does next.
 pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
     let upgrade = observed.upgrade;
-    let before = upgrade.status.clone().unwrap_or_default();
+    let mut before = upgrade.status.clone().unwrap_or_default();
     if upgrade.metadata.deletion_timestamp.is_some() {
         return cancel(observed, before, now);
     }
@@ -55,13 +55,15 @@ pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
         return Plan::update(restore::status(upgrade, end, now), Then::DecideAgain);
     }
     let node_op = observed.node_op.filter(|node_op| is_own(node_op, upgrade));
+    if let Some(node_op) = node_op
+        && !needs_new_node_op(upgrade)
+    {
+        status::follow_fallbacks(&mut before, node_op);
+    }
     match decide_attempt(observed, node_op, before, now) {
-        Plan::UpdateStatus(mut status, then)
+        Plan::UpdateStatus(status, then)
             if then != Then::DecideAgain && !needs_new_node_op(upgrade) =>
         {
-            if let Some(node_op) = node_op {
-                status::follow_fallbacks(&mut status, node_op);
-            }
             rollback::follow(observed, *status, then, now)
         }
         plan => plan,

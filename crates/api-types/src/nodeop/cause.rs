@@ -44,7 +44,7 @@ impl NodeStatus {
 
     /// Returns `true` if a failed node can succeed without an edit of the spec, which is not the
     /// case if the image is the cause.
-    pub fn is_retryable(&self) -> bool {
+    pub(super) fn is_retryable(&self) -> bool {
         let Some(code) = self.agent_failure() else {
             return self.reason != Some(NodeReason::WrongArchitecture);
         };

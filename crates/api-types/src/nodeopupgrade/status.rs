@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use super::{FollowUpStatus, NodeOpUpgradeSpec};
 use crate::nodeop::{
-    NodeCounts, NodePhase, NodeReason, NodeState, NodeStatus, Phase, ResolvedImage, digest_in,
+    FailedNode, FailedState, NodeCounts, NodePhase, NodeReason, NodeState, NodeStatus, Phase,
+    ResolvedImage, digest_in,
 };
 use crate::rollout::{Preview, RolloutStatus};
 
@@ -118,12 +119,20 @@ pub struct NodeOpUpgradeStatus {
 }
 
 impl NodeOpUpgradeStatus {
+    /// Returns what has become of this node, or `None` unless it has failed.
+    pub fn failed_node(&self, node: &str) -> Option<FailedNode> {
+        let entry = self.node_statuses.get(node)?;
+        let rollback = self
+            .rollback
+            .as_ref()
+            .and_then(|rollback| rollback.nodes.get(node));
+        (entry.phase == NodePhase::Failed).then(|| FailedNode::assess(entry, rollback))
+    }
+
     /// Returns `true` if `spec.rollbackOnFailure` has returned this node to its previous image.
     pub fn is_rolled_back(&self, node: &str) -> bool {
-        self.rollback
-            .as_ref()
-            .and_then(|rollback| rollback.nodes.get(node))
-            .is_some_and(NodeStatus::has_succeeded)
+        self.failed_node(node)
+            .is_some_and(|node| node.state == FailedState::RolledBack)
     }
 
     /// Returns `true` if the history shows this image as completed, so that an edit may return to

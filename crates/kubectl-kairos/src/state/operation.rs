@@ -7,7 +7,7 @@ use api_types::attention::Attention;
 use api_types::conditions::{Reason, has_finished, types};
 use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
-    NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, main_failure,
+    NextStep, NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, main_failure,
 };
 use api_types::nodeopupgrade::{
     Deferral, FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase,
@@ -204,10 +204,9 @@ impl Operation {
             return Some(self.message().to_owned());
         }
         // If a retry cannot help, give no advice: the node's message names the edit that can.
-        let failure = main_failure(&self.status.node_statuses);
-        // After a rollback or a fallback, a retry would install the same image again.
-        let is_retryable = self.status.rollback.is_none()
-            && failure.is_none_or(|(_, node)| node.is_retryable() && !node.has_fallen_back());
+        let is_retryable = main_failure(&self.status.node_statuses)
+            .and_then(|(name, _)| self.status.failed_node(name))
+            .is_none_or(|node| node.next_step == NextStep::Retry);
         is_retryable.then(|| format!("Once the cause is fixed, run {retry}."))
     }
 

@@ -6,7 +6,7 @@ use api_types::nodeop::{NodeOp, NodeOpStatus};
 use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
 
-use super::finished::with_new_nodes;
+use super::finished::{with_new_nodes, with_view};
 use super::store::{AfterPass, CONFLICT, write_status};
 use crate::annotations::claims::{self, Owner};
 use crate::context::Context;
@@ -78,7 +78,14 @@ async fn follow_fallbacks(context: &Context, node_op: &NodeOp) -> Result<Option<
     }
     let mut after = before.clone();
     fallbacks::follow(&mut after, &owner, &live);
-    Ok((after != *before).then_some(after))
+    if after == *before {
+        return Ok(None);
+    }
+    if status::is_terminal(node_op) {
+        let selection = with_view(context, node_op, selection::select).unwrap_or_default();
+        status::refresh_message(node_op, &mut after, &selection);
+    }
+    Ok(Some(after))
 }
 
 /// Returns the status without the entries of deleted Nodes, if the operation includes new nodes and

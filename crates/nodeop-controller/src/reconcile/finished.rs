@@ -66,10 +66,19 @@ pub(super) fn with_new_nodes<T>(
     node_op: &NodeOp,
     decide: impl FnOnce(&View<'_>) -> T,
 ) -> Option<T> {
-    let status = node_op.status.as_ref()?;
     if !node_op.spec.rollout.include_new_nodes {
         return None;
     }
+    with_view(context, node_op, decide)
+}
+
+/// Calls `decide` with the cached Nodes, unless the operation has no status or no valid selector.
+pub(super) fn with_view<T>(
+    context: &Context,
+    node_op: &NodeOp,
+    decide: impl FnOnce(&View<'_>) -> T,
+) -> Option<T> {
+    let status = node_op.status.as_ref()?;
     Some(decide(&View {
         node_op,
         selector: &validate::selector(&node_op.spec).ok()?,

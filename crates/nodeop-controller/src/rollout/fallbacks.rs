@@ -11,7 +11,6 @@ use operator_runtime::text::one_line;
 
 use crate::annotations::claims::{Owner, is_same_node};
 use crate::annotations::verification::PendingVerification;
-use crate::rollout::status::replace_in_message;
 use crate::state::entry::MAX_MESSAGE_BYTES;
 use crate::state::observed::is_cordoned;
 use crate::state::text::sentences;
@@ -49,11 +48,8 @@ pub(crate) fn follow(
         };
         let failure = entry.failure.as_deref().unwrap_or_default();
         let message = sentences([failure, cordon, &fallback.describe(name)]);
-        let message = one_line(&message, MAX_MESSAGE_BYTES);
+        entry.message = Some(one_line(&message, MAX_MESSAGE_BYTES));
         entry.fallback = Some(fallback);
-        if let Some(outdated) = entry.message.replace(message.clone()) {
-            replace_in_message(status, &outdated, &message);
-        }
     }
 }
 

@@ -9,8 +9,8 @@ use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, ty
 use api_types::finished::{Finished, OperationResult};
 use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
-    NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeReason, NodeStatus, NodeStep,
-    Phase, held_up_nodes, main_failure,
+    FailedNode, NextStep, NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeReason,
+    NodeStatus, NodeStep, Phase, held_up_nodes, main_failure,
 };
 use api_types::rollout::RolloutStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -247,15 +247,16 @@ pub(crate) fn block(
     set_conditions(status, &summary, now);
 }
 
-/// Replaces the message of a node where the message of a finished operation quotes it.
-pub(crate) fn replace_in_message(status: &mut NodeOpStatus, outdated: &str, current: &str) {
-    let Some(message) = &mut status.message else {
-        return;
-    };
-    *message = message.replace(outdated, current);
+/// Renders the message of a finished operation again, because a failed node has changed since. The
+/// phase, the reasons and the counts stay.
+pub(crate) fn refresh_message(node_op: &NodeOp, status: &mut NodeOpStatus, selection: &Selection) {
+    let counts = status.summary.clone().unwrap_or_default();
+    let summary = final_summary(node_op, &status.node_statuses, selection, &counts);
+    let message = summary.message + &fallen_back(selection);
     for condition in &mut status.conditions {
-        condition.message = one_line(message, MAX_CONDITION_BYTES);
+        condition.message = one_line(&message, MAX_CONDITION_BYTES);
     }
+    status.message = Some(message);
 }
 
 fn set_conditions(status: &mut NodeOpStatus, summary: &Summary, now: Timestamp) {
@@ -471,7 +472,8 @@ fn final_summary(
         left => format!(", and {left} nodes were not started"),
     };
     let (reason, why) = why_stopped(selection);
-    let is_retryable = main_failure(entries).is_none_or(|(_, entry)| entry.is_retryable());
+    let is_retryable = main_failure(entries)
+        .is_none_or(|(_, entry)| FailedNode::assess(entry, None).next_step == NextStep::Retry);
     let retry = if is_retryable && !is_replaced {
         format!(" To retry, run `{}`.", retry_command(node_op))
     } else {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api_types::conditions::{Reason, has_finished, types};
 use api_types::monitoring::{RolloutState, next_window, nodes_by_state, notable_nodes, since};
-use api_types::nodeop::{FallbackPhase, NodePhase, NodeStatus, NodeStep};
+use api_types::nodeop::{FailedNode, FailedState, NodePhase, NodeStatus, NodeStep};
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, target_version};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::SignedDuration;
@@ -135,16 +135,17 @@ fn rollback_state(
     let rollback = status
         .rollback
         .as_ref()
-        .and_then(|rollback| Some(rollback.nodes.get(name)?.phase));
-    let fallback = entry.fallback.as_ref().map(|fallback| fallback.phase);
-    Some(match (rollback, fallback) {
-        _ if status.is_rolled_back(name) => "RolledBack",
-        (Some(NodePhase::Pending | NodePhase::Preflight | NodePhase::Running), _) => "RollingBack",
-        (_, Some(FallbackPhase::Pending)) => "FallbackPending",
-        _ if entry.has_fallen_back() => "FellBack",
-        (Some(NodePhase::Completed | NodePhase::Failed), _) => "NotRolledBack",
-        (None, _) => return None,
-    })
+        .and_then(|rollback| rollback.nodes.get(name));
+    match FailedNode::assess(entry, rollback).state {
+        FailedState::RolledBack => Some("RolledBack"),
+        FailedState::RollingBack => Some("RollingBack"),
+        FailedState::AboutToFallBack => Some("FallbackPending"),
+        FailedState::FellBack => Some("FellBack"),
+        FailedState::Unchanged
+        | FailedState::NotBooted
+        | FailedState::Down
+        | FailedState::OnFailedImage => rollback.and(Some("NotRolledBack")),
+    }
 }
 
 /// Returns the series of an upgrade that cannot be deserialized, and therefore does not start.

@@ -7,8 +7,8 @@
 
 use api_types::conditions::{Reason, types};
 use api_types::nodeop::{
-    CordonOwner, FallbackPhase, NodeOp, NodePhase, NodeReason, NodeState, NodeStatus, RebootStatus,
-    held_up_nodes, main_failure,
+    CordonOwner, FailedNode, FailedState, FallbackPhase, NodeOp, NodePhase, NodeReason, NodeState,
+    NodeStatus, RebootStatus, held_up_nodes, main_failure,
 };
 use api_types::nodeopupgrade::{
     Deferral, FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase,
@@ -22,7 +22,6 @@ use super::{MAX_CONDITION_MESSAGE_BYTES, set};
 
 /// Maximum number of names in a list of nodes. The others are counted.
 const MAX_NAMES: usize = 3;
-const NEXT_STEP: &str = "Set spec.image to a working image.";
 
 /// Returns `true` if the node has failed, and runs the image or has fallen back from it. A node
 /// that has not rebooted still runs its previous image, and nothing can run on one that is down.
@@ -35,34 +34,23 @@ pub(crate) fn may_have_booted_image(entry: &NodeStatus) -> bool {
 /// Says that the failed nodes are going to be rolled back, while other nodes are still in progress.
 /// Their messages would otherwise advise a rollback by hand.
 pub(super) fn announce(status: &mut NodeOpUpgradeStatus) {
-    let announced: Vec<(String, String)> = status
-        .node_statuses
-        .iter()
-        .filter(|(_, entry)| may_have_booted_image(entry))
-        .map(|(name, entry)| {
-            let message = format!(
+    for (name, entry) in &mut status.node_statuses {
+        if may_have_booted_image(entry) {
+            entry.message = Some(format!(
                 "{}. The node is rolled back once no other node is in progress.{}",
                 failure(entry),
                 describe_fallback(name, entry)
-            );
-            (name.clone(), message)
-        })
-        .collect();
-    for (name, message) in announced {
-        replace_message(status, &name, &message);
+            ));
+        }
     }
 }
 
-/// Replaces the message of a node, also where the message of the upgrade quotes it.
-fn replace_message(status: &mut NodeOpUpgradeStatus, node: &str, current: &str) {
-    let entry = status.node_statuses.get_mut(node);
-    let outdated = entry.and_then(|entry| entry.message.replace(current.to_owned()));
-    if let (Some(message), Some(outdated)) = (&mut status.message, outdated) {
-        *message = message.replace(&outdated, current);
-        for condition in &mut status.conditions {
-            condition.message = one_line(message, MAX_CONDITION_MESSAGE_BYTES);
-        }
-    }
+/// Returns a space and the advice about a failed node, or nothing if its cause has the advice.
+fn describe_next_step(name: &str, node: FailedNode) -> String {
+    node.next_step
+        .describe(name)
+        .map(|advice| format!(" {advice}"))
+        .unwrap_or_default()
 }
 
 /// Returns a space and the sentences about the node's fallback, or nothing if it has none.
@@ -75,13 +63,13 @@ fn describe_fallback(name: &str, entry: &NodeStatus) -> String {
         .unwrap_or_default()
 }
 
-/// Copies the fallbacks of failed nodes from the NodeOp, which follows them after it has finished.
+/// Copies the fallbacks of failed nodes and their messages from the NodeOp, which follows them after
+/// it has finished.
 pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeOp) {
-    let reported = node_op
-        .status
-        .iter()
-        .flat_map(|status| &status.node_statuses);
-    for (name, current) in reported {
+    let Some(reported) = &node_op.status else {
+        return;
+    };
+    for (name, current) in &reported.node_statuses {
         let Some(entry) = status.node_statuses.get_mut(name) else {
             continue;
         };
@@ -89,8 +77,11 @@ pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeO
             continue;
         }
         entry.fallback.clone_from(&current.fallback);
-        if let Some(message) = &current.message {
-            replace_message(status, name, message);
+        entry.message.clone_from(&current.message);
+        status.message.clone_from(&reported.message);
+        let message = reported.message.as_deref().unwrap_or_default();
+        for condition in &mut status.conditions {
+            condition.message = one_line(message, MAX_CONDITION_MESSAGE_BYTES);
         }
     }
 }
@@ -137,17 +128,14 @@ pub(super) fn rolled_back_among(status: &NodeOpUpgradeStatus, failed: &[String])
 fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &NodeStatus) {
     let why = rollback.message.as_deref().unwrap_or_default();
     let fallback = describe_fallback(name, entry);
-    let state = match rollback.phase {
+    let node = FailedNode::assess(entry, Some(rollback));
+    let state = match node.state {
         // "Rolled back" would sound like a second step back.
-        NodePhase::Pending | NodePhase::Preflight | NodePhase::Running
-            if entry.has_fallen_back() =>
-        {
+        FailedState::RollingBack if entry.has_fallen_back() => {
             "The rollback verifies the node's fallback, and makes it permanent.".to_owned()
         }
-        NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => {
-            "The node is being rolled back.".to_owned()
-        }
-        NodePhase::Completed if rollback.has_succeeded() => {
+        FailedState::RollingBack => "The node is being rolled back.".to_owned(),
+        FailedState::RolledBack => {
             entry
                 .cordon
                 .take_if(|owner| *owner != CordonOwner::Administrator);
@@ -158,10 +146,15 @@ fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &NodeStatus) {
             };
             let cordon = entry.cordon.map_or("", |_| " It keeps its earlier cordon.");
             let damage = remaining_damage(rollback).unwrap_or_default();
-            format!("{outcome}{cordon}{damage} {NEXT_STEP}")
+            format!(
+                "{outcome}{cordon}{damage}{}",
+                describe_next_step(name, node)
+            )
         }
-        NodePhase::Completed => format!("The node was not rolled back. {why}{fallback}"),
-        NodePhase::Failed => format!("The rollback has failed too. {why}{fallback}"),
+        _ if rollback.phase == NodePhase::Failed => {
+            format!("The rollback has failed too. {why}{fallback}")
+        }
+        _ => format!("The node was not rolled back. {why}{fallback}"),
     };
     entry.message = Some(format!("{}. {state}", failure(entry)));
 }
@@ -283,26 +276,16 @@ fn finished(
             .iter()
             .find(|(_, node)| node.phase == phase && !node.has_succeeded())
     };
-    let (reason, rest) = match problem(NodePhase::Failed).or(problem(NodePhase::Completed)) {
+    let problem = problem(NodePhase::Failed).or(problem(NodePhase::Completed));
+    let (reason, rest) = match problem {
         None => {
             let damage = rollback.nodes.values().find_map(remaining_damage);
-            let rest = format!("{} {NEXT_STEP}", damage.unwrap_or_default());
-            (Reason::RolledBack, rest.trim_start().to_owned())
+            (Reason::RolledBack, damage.unwrap_or_default())
         }
         Some((name, node)) => {
-            // The advice of the NodeOp, such as to raise a timeout, starts no second rollback.
-            let (what, next_step) = match node.phase {
-                NodePhase::Failed => (
-                    format!("The rollback of {name} has failed too."),
-                    format!(
-                        " The rollback is not repeated. Run `kubectl kairos rollback {name}` \
-                         unless you already have, and set spec.image to a working image."
-                    ),
-                ),
-                _ => (
-                    format!("The node {name} was not rolled back."),
-                    String::new(),
-                ),
+            let what = match node.phase {
+                NodePhase::Failed => format!("The rollback of {name} has failed too."),
+                _ => format!("The node {name} was not rolled back."),
             };
             let fallback = status
                 .node_statuses
@@ -310,13 +293,17 @@ fn finished(
                 .map(|entry| describe_fallback(name, entry))
                 .unwrap_or_default();
             let why = node.message.as_deref().unwrap_or_default();
-            (
-                Reason::RollbackFailed,
-                format!("{what} {why}{fallback}{next_step}"),
-            )
+            (Reason::RollbackFailed, format!(" {what} {why}{fallback}"))
         }
     };
-    let message = format!("{cause}{rolled_back} {rest}");
+    let next_step = problem
+        .or(rollback.nodes.first_key_value())
+        .and_then(|(name, node)| {
+            let node = FailedNode::assess(status.node_statuses.get(name)?, Some(node));
+            Some(describe_next_step(name, node))
+        })
+        .unwrap_or_default();
+    let message = format!("{cause}{rolled_back}{rest}{next_step}");
     set(status, upgrade, Some(types::FAILED), reason, &message, now)
 }
 

@@ -395,7 +395,11 @@ fn finished_upgrade_follows_fallback() {
     let mut fixture = failed("image: i", &entry("Pending", "m"));
     fixture.reconcile();
     fixture.report(FAILED, &entry("Completed", "It has fallen back."));
+    let reported = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
+    reported.message = Some("b: It has fallen back.".to_owned());
     fixture.reconcile();
     assert!(fixture.status().node_statuses["b"].has_fallen_back());
-    assert_eq!(fixture.message(), "It has fallen back.");
+    let entry = &fixture.status().node_statuses["b"];
+    assert_eq!(entry.message.as_deref(), Some("It has fallen back."));
+    assert_eq!(fixture.message(), "b: It has fallen back.");
 }

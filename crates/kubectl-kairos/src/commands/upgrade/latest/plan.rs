@@ -15,7 +15,7 @@
 use anyhow::{bail, ensure};
 use api_types::conditions::{Reason, types};
 use api_types::names::ANNOTATION_FINISHED;
-use api_types::nodeop::{NodePhase, NodeReason, NodeStatus, digest_in};
+use api_types::nodeop::{FailedState, NodePhase, NodeReason, NodeStatus, digest_in};
 use api_types::nodeopupgrade::{HistoryEntry, UpgradePhase, UpgradeResult};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::conditions;
@@ -99,12 +99,11 @@ impl Stage {
         let status = &upgrade.status;
         let reason =
             conditions::find(&status.conditions, types::FAILED).and_then(Reason::from_condition);
-        let failed = || {
-            status
-                .node_statuses
-                .iter()
-                .filter(|(_, node)| node.phase == NodePhase::Failed)
-        };
+        let failed: Vec<FailedState> = status
+            .node_statuses
+            .keys()
+            .filter_map(|name| Some(status.failed_node(name)?.state))
+            .collect();
         // An administrator has canceled the attempt or replaced it by another upgrade, or a
         // recovery system may be half written.
         let needs_administrator = reason == Some(Reason::NodeOpDeleted)
@@ -118,19 +117,16 @@ impl Stage {
                 .iter()
                 .flat_map(|recovery| recovery.nodes.values())
                 .any(|node| node.phase == NodePhase::Failed);
-        let has_known_cause =
-            failed().next().is_some() || reason == Some(Reason::BeforeFirstNodeFailed);
+        let has_known_cause = !failed.is_empty() || reason == Some(Reason::BeforeFirstNodeFailed);
         if needs_administrator || !has_known_cause {
             return None;
         }
-        let changed: Vec<&String> = failed()
-            .filter(|(_, node)| !has_failed_unchanged(node))
-            .map(|(name, _)| name)
-            .collect();
-        if changed.is_empty() {
+        if failed.iter().all(|state| *state == FailedState::Unchanged) {
             return Some(Self::FailedUnchanged);
         }
-        let is_rolled_back = changed.iter().all(|name| status.is_rolled_back(name));
+        let is_rolled_back = failed
+            .iter()
+            .all(|state| matches!(state, FailedState::Unchanged | FailedState::RolledBack));
         is_rolled_back.then_some(Self::RolledBack)
     }
 
@@ -140,10 +136,6 @@ impl Stage {
         matches!(self, Self::Waiting | Self::FailedUnchanged)
             && !upgrade.status.has_completed_with(upgrade.image())
     }
-}
-
-fn has_failed_unchanged(node: &NodeStatus) -> bool {
-    node.phase == NodePhase::Failed && node.state.is_some_and(|state| !state.is_changed())
 }
 
 /// Returns `true` if the upgrade is unfinished, and a node is past its preflight. Preflights do not
