@@ -33,7 +33,7 @@ use crate::observe::admission::explain_error;
 use crate::observe::other_operations::OtherOperations;
 use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::rollout::selection::{self, Selection, View};
-use crate::rollout::{after_last_node, gates, new_nodes, preview, status, validate};
+use crate::rollout::{after_last_node, audit, gates, new_nodes, preview, status, validate};
 use crate::state::blocker::Blocker;
 use crate::state::entry::is_in_progress;
 use crate::state::observed::annotation;
@@ -167,6 +167,7 @@ async fn decide(
     let view = view(pass, selector, entries);
     let mut selection = selection::select(&view);
     gates::check_gates(pass, &view, &mut selection, &mut rollout).await?;
+    audit::log_selection(&view, &selection);
     rollout.new_nodes_excluded = new_nodes::exclusion(&view, &selection);
     let preview = preview::refresh(pass, &view).await?;
     Ok(Decision {

@@ -30,6 +30,7 @@ pub(crate) mod before_command;
 pub(crate) mod claim;
 pub(crate) mod counts;
 pub(crate) mod fail_nodes;
+mod log;
 pub(crate) mod pdb_lock;
 pub(crate) mod pods;
 pub(crate) mod read;

@@ -51,7 +51,7 @@ pub(crate) enum Check {
 }
 
 /// A precondition that does not hold, in the order in which they are checked.
-#[derive(Debug)]
+#[derive(Debug, strum::IntoStaticStr)]
 pub(crate) enum Unmet {
     /// The Node was deleted or replaced. The next reconcile sees this too.
     NodeGone,
@@ -83,6 +83,24 @@ pub(crate) enum Unmet {
 
 /// Checks whether an operation that disrupts nodes may take this action on the node now.
 pub(crate) async fn check(
+    pass: &ReconcileContext<'_>,
+    name: &str,
+    entry: &NodeStatus,
+    action: NodeAction,
+) -> Result<Check> {
+    let check = check_all(pass, name, entry, action).await?;
+    match &check {
+        Check::Passed { .. } => tracing::debug!(?action, "all preconditions hold"),
+        Check::Failed(unmet) => tracing::debug!(
+            ?action,
+            unmet = <&str>::from(unmet),
+            "a precondition does not hold"
+        ),
+    }
+    Ok(check)
+}
+
+async fn check_all(
     pass: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,

@@ -13,12 +13,12 @@ use tracing::Instrument as _;
 use crate::cleanup::{self, FailedPods};
 use crate::context::Context;
 use crate::node::steps::{NodeUpdate, reconcile_node, uncordon_last_nodes};
-use crate::state::image;
-use crate::workloads::fail_nodes::fail_suspects;
 use crate::objects::role_of;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{self, Selection};
 use crate::state::entry::{StepOutcome, is_finished, is_in_progress, new_entry};
+use crate::state::image;
+use crate::workloads::fail_nodes::fail_suspects;
 
 /// Number of nodes that are reconciled concurrently.
 const NODES_AT_ONCE: usize = 16;
@@ -47,7 +47,10 @@ pub(super) async fn act(pass: &ReconcileContext<'_>, mut entries: Entries) -> Re
             join(ready(name.clone()), update)
         })
         .collect();
-    let updates: Vec<_> = stream::iter(reconciles).buffer_unordered(NODES_AT_ONCE).collect().await;
+    let updates: Vec<_> = stream::iter(reconciles)
+        .buffer_unordered(NODES_AT_ONCE)
+        .collect()
+        .await;
 
     let mut errors = Errors::new();
     let mut failed_suspects = Entries::new();
@@ -56,7 +59,10 @@ pub(super) async fn act(pass: &ReconcileContext<'_>, mut entries: Entries) -> Re
             Ok(NodeUpdate::Entry(entry)) => Ok(entry),
             Ok(NodeUpdate::FailOthers(suspects, node)) => {
                 let result = fail_suspects(pass, suspects, &mut failed_suspects).await;
-                node.resume(pass, result).instrument(span(&name)).await.map(Some)
+                node.resume(pass, result)
+                    .instrument(span(&name))
+                    .await
+                    .map(Some)
             }
             Err(error) => Err(error),
         };
@@ -78,7 +84,11 @@ pub(super) async fn act(pass: &ReconcileContext<'_>, mut entries: Entries) -> Re
     failed_suspects.retain(|name, _| entries.get(name).is_none_or(is_finished));
     entries.extend(failed_suspects);
     uncordon_last_nodes(pass, &mut entries).await?;
-    Ok(Acted { entries, errors, image: image.into_inner() })
+    Ok(Acted {
+        entries,
+        errors,
+        image: image.into_inner(),
+    })
 }
 
 /// Records the selection in the status entries, and forgets nodes that will no longer start.

@@ -11,6 +11,7 @@ mod drain;
 mod fixtures;
 mod gates;
 mod limits;
+mod log;
 mod messages;
 mod new_nodes;
 mod no_surprises;

@@ -7,15 +7,42 @@ use operator_runtime::conditions;
 use operator_runtime::names::short_hash;
 use operator_runtime::report::Report;
 
-use crate::state::entry::{has_preflight, is_finished};
+use crate::rollout::selection::{self, Selection, View};
+use crate::state::entry::{has_preflight, is_finished, is_in_progress};
 
-/// Logs one line for each node that has entered a step or finished, and one for a new phase.
+/// Maximum number of node names in one log line.
+const NAMES_PER_LINE: usize = 20;
+
+/// Logs at the debug level why each node that has not started does or does not start now.
+pub(crate) fn log_selection(view: &View<'_>, selection: &Selection) {
+    if !tracing::enabled!(tracing::Level::DEBUG) {
+        return;
+    }
+    let blocker = selection
+        .blocker
+        .as_ref()
+        .map(|blocker| blocker.reason.as_str());
+    let stop = selection.stop.as_ref().map(<&str>::from);
+    let in_progress = view
+        .entries
+        .values()
+        .filter(|entry| is_in_progress(entry))
+        .count();
+    for (verdict, names) in selection::verdicts(view, selection) {
+        for names in names.chunks(NAMES_PER_LINE) {
+            let nodes = names.join(",");
+            tracing::debug!(nodes, ?verdict, in_progress, blocker, stop, "selection");
+        }
+    }
+}
+
+/// Logs one line for each node that has entered a step, waits for another reason or has finished,
+/// and one for a new phase or reason of the operation.
 pub(crate) fn log_transitions(before: &NodeOpStatus, after: &NodeOpStatus) {
+    let state = |entry: &NodeStatus| (entry.phase, entry.step, entry.reason);
     for (name, entry) in &after.node_statuses {
         let previous = before.node_statuses.get(name);
-        if previous
-            .is_some_and(|previous| previous.step == entry.step && previous.phase == entry.phase)
-        {
+        if previous.map(state) == Some(state(entry)) {
             continue;
         }
         let _node = tracing::info_span!("node", node = name).entered();
@@ -24,7 +51,12 @@ pub(crate) fn log_transitions(before: &NodeOpStatus, after: &NodeOpStatus) {
             .map(<&str>::from);
         // The message is left out, because it may quote the output of the command.
         let reason = entry.reason.map(<&str>::from);
+        let is_same_step = previous.is_some_and(|previous| previous.step == entry.step);
         match entry.step {
+            Some(_) if is_same_step && reason.is_some() => {
+                tracing::info!(step = from, reason, "node waits");
+            }
+            Some(_) if is_same_step => tracing::info!(step = from, "node continues"),
             Some(step) => tracing::info!(from, step = <&str>::from(step), "node entered a step"),
             None if entry.phase == NodePhase::Failed => tracing::info!(from, reason, "node failed"),
             None => tracing::info!(from, reason, "node completed"),
@@ -34,6 +66,12 @@ pub(crate) fn log_transitions(before: &NodeOpStatus, after: &NodeOpStatus) {
         && let Some(phase) = after.phase
     {
         tracing::info!(?phase, "operation entered a phase");
+    }
+    let [previous, reason] = [before, after].map(|status| {
+        conditions::find(&status.conditions, types::PROGRESSING).map(|found| found.reason.as_str())
+    });
+    if reason != previous {
+        tracing::info!(reason, "operation has a new reason");
     }
 }
 

@@ -46,7 +46,7 @@ const MAX_ORDER_WAIT: SignedDuration = SignedDuration::from_mins(5);
 const MAX_CLOCK_LAG: SignedDuration = SignedDuration::from_hours(24);
 
 /// Why no further node will ever start.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 pub(crate) enum Stop {
     /// A node failed, and `stopOnFailure` is set.
     Failure,
@@ -158,24 +158,82 @@ impl Selection {
 /// Nodes that have joined later belong to the operation only with `includeNewNodes`, and only until
 /// it loses a node, because a machine that was reset comes back as a new node.
 pub(crate) fn selected<'a>(view: &View<'a>) -> Vec<(&'a String, &'a Node)> {
-    let spec = &view.node_op.spec;
-    let admits_new_nodes = spec.rollout.include_new_nodes && !view.entries.values().any(is_lost);
-    let is_selected = |node: &Node| {
-        (admits_new_nodes || !has_joined_later(view.node_op, node))
-            && node.metadata.deletion_timestamp.is_none()
-            && !lists_node(&spec.exclude_nodes, node)
-            && (view.selector.matches(node.labels()) || lists_node(&spec.include_nodes, node))
-    };
+    let exclusion = exclusion(view);
     let mut nodes: Vec<_> = view
         .nodes
         .iter()
         .map(|(name, node)| (name, node.as_ref()))
-        .filter(|(_, node)| is_selected(node))
+        .filter(|(_, node)| exclusion(node).is_none())
         .collect();
     nodes.sort_by_cached_key(|(name, node)| {
         (Group::for_node(node), Priority::for_node(view, name, node))
     });
     nodes
+}
+
+/// Why a node without a slot or a result does or does not start in a pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum NodeVerdict {
+    GetsSlot,
+    StartsPreflight,
+    /// The node waits behind other nodes, or for [`Selection::blocker`].
+    Pending,
+    DoNotDisrupt,
+    /// The node gets a result although nothing is done there.
+    Unsuitable,
+    JoinedLater,
+    BeingDeleted,
+    InExcludeNodes,
+    SelectorMismatch,
+}
+
+/// Returns the function that says why a node is not [`selected`].
+fn exclusion(view: &View<'_>) -> impl Fn(&Node) -> Option<NodeVerdict> {
+    let spec = &view.node_op.spec;
+    let admits_new_nodes = spec.rollout.include_new_nodes && !view.entries.values().any(is_lost);
+    move |node| {
+        if !view.selector.matches(node.labels()) && !lists_node(&spec.include_nodes, node) {
+            Some(NodeVerdict::SelectorMismatch)
+        } else if lists_node(&spec.exclude_nodes, node) {
+            Some(NodeVerdict::InExcludeNodes)
+        } else if node.metadata.deletion_timestamp.is_some() {
+            Some(NodeVerdict::BeingDeleted)
+        } else if !admits_new_nodes && has_joined_later(view.node_op, node) {
+            Some(NodeVerdict::JoinedLater)
+        } else {
+            None
+        }
+    }
+}
+
+/// Groups the nodes that have neither a slot nor a result by what this selection means for them.
+pub(crate) fn verdicts<'a>(
+    view: &View<'a>,
+    selection: &Selection,
+) -> BTreeMap<NodeVerdict, Vec<&'a str>> {
+    let exclusion = exclusion(view);
+    let mut verdicts: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for (name, node) in view.nodes {
+        if view
+            .entries
+            .get(name)
+            .is_some_and(|entry| is_finished(entry) || is_in_progress(entry))
+        {
+            continue;
+        }
+        let verdict = match exclusion(node) {
+            Some(excluded) => excluded,
+            None if selection.start.contains(name) => NodeVerdict::GetsSlot,
+            None if selection.preflight.contains(name) => NodeVerdict::StartsPreflight,
+            None if selection.protected.contains(name) => NodeVerdict::DoNotDisrupt,
+            None if selection.results.iter().any(|(node, _)| node == name) => {
+                NodeVerdict::Unsuitable
+            }
+            None => NodeVerdict::Pending,
+        };
+        verdicts.entry(verdict).or_default().push(name);
+    }
+    verdicts
 }
 
 /// The groups of nodes, in starting order. A kubelet must not get newer than its API server.

@@ -45,7 +45,7 @@ const CHECK_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 const SHORT_SOAK_SECONDS: i64 = 60;
 
 /// What a rebooted node does about its workloads.
-#[derive(Debug)]
+#[derive(Debug, strum::IntoStaticStr)]
 pub(super) enum WorkloadAction<'a> {
     /// This workload is not back yet.
     Wait(&'a MissingReplicas),
@@ -174,7 +174,11 @@ impl Wait {
 
     /// Schedules the next count after one that has found nothing missing. There is none if the soak
     /// is over.
-    fn watch<'a>(&mut self, counts: &WorkloadCounts, situation: &Situation<'_>) -> WorkloadAction<'a> {
+    fn watch<'a>(
+        &mut self,
+        counts: &WorkloadCounts,
+        situation: &Situation<'_>,
+    ) -> WorkloadAction<'a> {
         let now = situation.now;
         let mut remaining = situation.min_ready.saturating_sub(self.soak_duration(now));
         // Pods on this node may crash, and an operator or an upgraded control plane may be about to

@@ -93,7 +93,7 @@ pub(super) struct Situation<'a> {
 }
 
 /// What a draining node does about its replacements.
-#[derive(Debug)]
+#[derive(Debug, strum::IntoStaticStr)]
 pub(super) enum ReplacementAction<'a> {
     /// No replacement keeps the drain or the command from continuing.
     Proceed,

@@ -5,14 +5,14 @@ use api_types::nodeop::{NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::Result;
 
-use super::before_command::{ReplacementAction, DrainState, Situation, Wait, releases_second_wave};
+use super::before_command::{DrainState, ReplacementAction, Situation, Wait, releases_second_wave};
 use super::counts::{MissingReplicas, WorkloadCounts};
+use super::fail_nodes::{self, Suspect};
 use super::pods::Runs;
 use super::record::RecordedWorkloads;
 use super::timer::WaitTimer;
 use super::workload::Workload;
-use super::fail_nodes::{self, Suspect};
-use super::read;
+use super::{log, read};
 use crate::annotations::repair::needs_repair;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
@@ -77,16 +77,18 @@ pub(crate) async fn advance(
         return Ok(Outcome::Proceed);
     }
     let counts = count(pass, node, &record).await?;
+    let timer = wait.timer;
     let (wait, action) = wait.next(&counts, &situation);
+    log::verdict("replacements", &counts, timer, (&action).into());
     store(pass, node, entry, wait);
     Ok(match action {
         ReplacementAction::Proceed => Outcome::Proceed,
         ReplacementAction::AwaitScheduling(workload) => Outcome::Wait(scheduling_message(workload)),
         ReplacementAction::AwaitReady(missing) => Outcome::Wait(starting_message(missing)),
         ReplacementAction::RepairFirst(other) => Outcome::YieldTo(other.to_owned()),
-        ReplacementAction::FailUpgradedNodes(missing_replicas) => {
-Outcome::Fail(fail_nodes::suspects(pass.node_op, &record, &missing_replicas))
-        }
+        ReplacementAction::FailUpgradedNodes(missing_replicas) => Outcome::Fail(
+            fail_nodes::suspects(pass.node_op, &record, &missing_replicas),
+        ),
     })
 }
 
@@ -111,8 +113,11 @@ pub(crate) async fn poll(
         _ if next.state.phase != wait.state.phase => return Ok(None),
         ReplacementAction::AwaitScheduling(workload) => scheduling_message(workload),
         ReplacementAction::AwaitReady(missing) => starting_message(missing),
-        ReplacementAction::Proceed | ReplacementAction::RepairFirst(_) | ReplacementAction::FailUpgradedNodes(_) => return Ok(None),
+        ReplacementAction::Proceed
+        | ReplacementAction::RepairFirst(_)
+        | ReplacementAction::FailUpgradedNodes(_) => return Ok(None),
     };
+    log::verdict("replacements", &counts, wait.timer, action.into());
     store(pass, node, entry, next);
     Ok(Some(message))
 }

@@ -7,13 +7,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
 
-use super::after_reboot::{WorkloadAction, Cluster, Wait};
+use super::after_reboot::{Cluster, Wait, WorkloadAction};
 use super::counts::MissingReplicas;
+use super::fail_nodes::{self, Afterward, StepVerdict};
 use super::pods::Runs;
 use super::record::RecordedWorkloads;
 use super::timer::WaitTimer;
-use super::fail_nodes::{self, Afterward, StepVerdict};
-use super::read;
+use super::{log, read};
 use crate::annotations::claims::{self, cordoned_by};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, set_warning};
@@ -119,13 +119,17 @@ async fn check_workloads(
     if wait.state.waiting_for.is_some() && !wait.timer.has_expired() {
         let awaited = record.only_named(wait.state.waiting_for.as_deref());
         let counts = read::count_workloads(pass, node, &awaited, &runs, matters).await?;
-        if let (next, WorkloadAction::Wait(missing)) = wait.clone().next(&counts, &situation) {
+        let (next, action) = wait.clone().next(&counts, &situation);
+        if let WorkloadAction::Wait(missing) = action {
+            log::verdict("workloads", &counts, wait.timer, action.into());
             store(pass, node, entry, next);
             return Ok(Some(StepVerdict::Own(waiting_for(missing))));
         }
     }
     let counts = read::count_workloads(pass, node, &record, &runs, matters).await?;
+    let timer = wait.timer;
     let (next, action) = wait.next(&counts, &situation);
+    log::verdict("workloads", &counts, timer, (&action).into());
     let missing_replicas: Vec<&MissingReplicas> = counts.missing_replicas.iter().collect();
     store(pass, node, entry, next);
     act(pass, node, entry, &record, &missing_replicas, action).await
@@ -166,7 +170,9 @@ async fn act(
             let workloads = record.only(missing_replicas.iter().map(|missing| &missing.workload));
             let heir = fail_nodes::add_to_record(pass, other, workloads).await?;
             if heir.is_none() {
-                return Ok(missing_replicas.first().map(|missing| StepVerdict::Own(waiting_for(missing))));
+                return Ok(missing_replicas
+                    .first()
+                    .map(|missing| StepVerdict::Own(waiting_for(missing))));
             }
             entry.workloads = None;
             let explanation = format!("They are checked again after the repair of {other}.");

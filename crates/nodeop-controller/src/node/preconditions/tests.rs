@@ -50,7 +50,10 @@ async fn unmet_after(change: impl FnOnce(&World)) -> [Option<Unmet>; 2] {
         Check::Passed { .. } => None,
         Check::Failed(unmet) => Some(unmet),
     };
-    [unmet(NodeAction::Command).await, unmet(NodeAction::Reboot).await]
+    [
+        unmet(NodeAction::Command).await,
+        unmet(NodeAction::Reboot).await,
+    ]
 }
 
 fn annotate(world: &World, key: &str, value: &str) {
