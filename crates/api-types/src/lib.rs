@@ -38,6 +38,7 @@ pub mod conditions;
 pub mod crds;
 pub mod detection;
 pub mod finished;
+mod image_reference;
 pub mod monitoring;
 pub mod names;
 pub mod next_boot;
@@ -53,6 +54,7 @@ pub mod rollout;
 mod schema;
 
 pub use concurrency::NodeCount;
+pub use image_reference::ImageReference;
 pub use nodeop::{NodeOp, NodeOpSpec, NodeOpStatus};
 pub use nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeSpec, NodeOpUpgradeStatus};
 pub use osartifact::{OSArtifact, OSArtifactSpec, OSArtifactStatus};

@@ -30,7 +30,7 @@ pub use check::{PreflightCommand, VerifyCommand};
 pub use drain::DrainOptions;
 pub use failed_node::{FailedNode, FailedState, NextStep};
 pub use fallback::{FallbackPhase, NodeFallback};
-pub use image::{ImageSource, PendingLookup, ResolvedImage, digest_in};
+pub use image::{ImageSource, PendingLookup, ResolvedImage};
 pub use inputs::{InputMount, InputVolume, Inputs};
 pub use status::{
     CordonOwner, NodeCounts, NodeOpStatus, NodePhase, NodeState, NodeStatus, NodeStep, NodeWarning,

@@ -13,6 +13,7 @@ pub(crate) mod tools;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::ImageReference;
 use api_types::names::{ANNOTATION_DISK_PREFIX, ANNOTATION_REBUILD};
 use api_types::osartifact::{
     Architecture, ArtifactsSpec, BuildOptions, BuildSecret, ImageSpec, NO_FORMAT, NO_SOURCE,
@@ -545,21 +546,21 @@ fn built_name(image: &ImageSpec) -> Result<Option<String>, InvalidSpec> {
 
 /// Returns the name of a built image with its tag.
 fn archive_name(name: String) -> Result<String, InvalidSpec> {
+    let image = ImageReference::new(&name);
     let path = name.split_once('/').map_or(&*name, |(_, path)| path);
     let has_upper_case = path
         .chars()
         .take_while(|character| *character != ':')
         .any(|letter| letter.is_ascii_uppercase());
     // buildah would reject such a name only when the image is complete.
-    let is_valid = !name.contains('@') && !has_upper_case;
+    let is_valid = image.digest().is_none() && !has_upper_case;
     if !is_reference(&name) || !is_valid {
         return invalid(format!(
             "{name:?} cannot be the name of a built image. Write, for example, \
              registry.example.com/team/image:v1, with lower-case letters before the tag."
         ));
     }
-    let has_tag = name.rfind(':') > name.rfind('/');
-    Ok(if has_tag {
+    Ok(if image.tag().is_some() {
         name
     } else {
         format!("{name}:latest")

@@ -1,5 +1,7 @@
 //! Validates and parses strings that become arguments of tools or lines of a Dockerfile.
 
+use api_types::ImageReference;
+
 /// Maximum length: a registry host, 255 for the path, 128 for the tag, and a digest.
 const MAX_REFERENCE_LENGTH: usize = 1024;
 
@@ -29,11 +31,9 @@ fn has_port_or_no_colon(part: &str) -> bool {
 /// buildah would try to prompt for one and fail, and AuroraBoot would misread the tag in
 /// `docker:27` or `dir:v1`.
 pub(crate) fn with_registry(text: &str) -> String {
-    let is_registry =
-        |first: &str| first.contains(['.', ':']) || first == "localhost" || first.starts_with('[');
-    match text.split_once('/') {
-        Some((first, _)) if is_registry(first) => text.to_owned(),
-        Some(_) => format!("docker.io/{text}"),
+    match ImageReference::new(text).registry() {
+        Some(_) => text.to_owned(),
+        None if text.contains('/') => format!("docker.io/{text}"),
         None => format!("docker.io/library/{text}"),
     }
 }

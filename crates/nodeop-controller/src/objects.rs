@@ -10,6 +10,7 @@ pub(crate) mod post_rollout;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::ImageReference;
 use api_types::agent::{
     AGENT_PATH, MOUNTED_AGENT_DIRECTORY, MOUNTED_AGENT_PATH, NodeRole, OTHER_BOOT,
 };
@@ -20,7 +21,7 @@ use api_types::names::{
     ENV_NODE_RUNS_FAILED_SYSTEM, ENV_VERIFY_TIMEOUT_SECONDS, ENV_WORKER_VERSIONS,
     LABEL_EXCLUDE_FROM_BACKUP, LABEL_NODE, LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT, VALUE_TRUE,
 };
-use api_types::nodeop::{NodeOp, NodeOpSpec, digest_in};
+use api_types::nodeop::{NodeOp, NodeOpSpec};
 use clap::builder::NonEmptyStringValueParser;
 use k8s_openapi::api::batch::v1::{
     CronJob, Job, JobSpec, PodFailurePolicy, PodFailurePolicyOnExitCodesRequirement,
@@ -698,7 +699,11 @@ fn user_container(
         variable(ENV_HOST_DIR, &spec.host_mount_path),
         variable(ENV_NODE_NAME, node),
     ];
-    environment.extend(digest_in(&image).map(|digest| variable(ENV_IMAGE_DIGEST, digest)));
+    environment.extend(
+        ImageReference::new(&image)
+            .digest()
+            .map(|digest| variable(ENV_IMAGE_DIGEST, digest)),
+    );
     Container {
         name: CONTAINER_NAME.to_owned(),
         image: Some(image),

@@ -8,11 +8,11 @@ mod transitions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::ImageReference;
 use api_types::agent::{UpgradeCode, UpgradeStage, WatchdogBlocker, code_of};
 use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, types};
 use api_types::nodeop::{
     FallbackPhase, NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeState, NodeStatus,
-    digest_in,
 };
 use api_types::nodeopupgrade::{
     HistoryEntry, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, UpgradeResult, target_version,
@@ -145,9 +145,10 @@ pub(crate) fn record_in_history(status: &mut NodeOpUpgradeStatus, node_op: &Node
     // The history has the image as the upgrade named it, without a digest that was added later.
     let accepted = status.accepted.as_ref();
     let requested = accepted.and_then(|accepted| accepted.spec["image"].as_str());
-    let image = requested.filter(|requested| used.split('@').next() == Some(requested));
+    let reference = ImageReference::new(used);
+    let image = requested.filter(|requested| reference.without_digest() == *requested);
     let image = image.unwrap_or(used).to_owned();
-    let digest = digest_in(used).map(str::to_owned);
+    let digest = reference.digest().map(str::to_owned);
     add_history_entry(status, image, digest);
 }
 

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::ImageReference;
+
 /// The result of resolving the operation's image.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -58,13 +60,10 @@ impl ResolvedImage {
     /// tag stays for readers; container runtimes ignore it.
     pub fn reference(&self) -> String {
         match &self.digest {
-            Some(digest) if digest_in(&self.name).is_none() => format!("{}@{digest}", self.name),
+            Some(digest) if ImageReference::new(&self.name).digest().is_none() => {
+                format!("{}@{digest}", self.name)
+            }
             _ => self.name.clone(),
         }
     }
-}
-
-/// Returns the digest in an image reference, such as `sha256:0123`.
-pub fn digest_in(reference: &str) -> Option<&str> {
-    Some(reference.split_once('@')?.1)
 }

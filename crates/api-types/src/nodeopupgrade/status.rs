@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{FollowUpStatus, NodeOpUpgradeSpec};
+use crate::ImageReference;
 use crate::nodeop::{
     FailedNode, FailedState, NodeCounts, NodePhase, NodeReason, NodeState, NodeStatus, Phase,
-    ResolvedImage, digest_in,
+    ResolvedImage,
 };
 use crate::rollout::{Preview, RolloutStatus};
 
@@ -142,7 +143,7 @@ impl NodeOpUpgradeStatus {
         self.history
             .iter()
             .filter(|entry| entry.is_completed())
-            .any(|entry| match digest_in(image) {
+            .any(|entry| match ImageReference::new(image).digest() {
                 Some(digest) => entry.image_digest() == Some(digest),
                 None => entry.image == image,
             })
@@ -222,7 +223,9 @@ impl HistoryEntry {
 
     /// Returns the digest that the image names, or else the one to which it was resolved.
     pub fn image_digest(&self) -> Option<&str> {
-        digest_in(&self.image).or(self.digest.as_deref())
+        ImageReference::new(&self.image)
+            .digest()
+            .or(self.digest.as_deref())
     }
 }
 

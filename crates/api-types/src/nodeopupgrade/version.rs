@@ -1,6 +1,6 @@
 //! Shortens an image to its version. Pure.
 
-use crate::nodeop::digest_in;
+use crate::ImageReference;
 
 /// Maximum length of a version, in characters, so that a row of `kubectl get` fits a terminal.
 const MAX_LENGTH: usize = 19;
@@ -13,11 +13,10 @@ const DISTRIBUTIONS: [&str; 3] = ["-k3s", "-k0s", "-rke2"];
 /// such as `v4.7.0`, and otherwise the beginning of its tag or of its digest. It is only for
 /// display: what a node runs is decided by the image's contents.
 pub fn target_version(image: &str) -> String {
-    let name = image.split('@').next().unwrap_or_default();
-    let last = name.rsplit('/').next().unwrap_or_default();
-    let version = match last.split_once(':') {
-        Some((_, tag)) => kairos_version(tag).unwrap_or(tag),
-        None => digest_in(image).unwrap_or("latest"),
+    let image = ImageReference::new(image);
+    let version = match image.tag() {
+        Some(tag) => kairos_version(tag).unwrap_or(tag),
+        None => image.digest().unwrap_or("latest"),
     };
     version.chars().take(MAX_LENGTH).collect()
 }

@@ -12,10 +12,9 @@ use anyhow::{Context as _, anyhow};
 use api_types::agent::OverridableCheck;
 use api_types::conditions::Reason;
 use api_types::names::ANNOTATION_RETRY_NODES;
-use api_types::nodeop::digest_in;
 use api_types::nodeopupgrade::UpgradePhase;
 use api_types::rollout::Preview;
-use api_types::{NodeOp, NodeOpUpgrade};
+use api_types::{ImageReference, NodeOp, NodeOpUpgrade};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
 use kube::{Api, Resource as _, ResourceExt as _};
@@ -150,12 +149,9 @@ impl UpgradeArguments {
 fn image_argument(text: &str) -> anyhow::Result<String> {
     // The parser does not know registries with an IPv6 address.
     let is_valid = text.starts_with('[') || text.parse::<Reference>().is_ok();
-    // Both a tag and a digest have a colon.
-    let is_image = is_valid
-        && text
-            .rsplit('/')
-            .next()
-            .is_some_and(|last| last.contains(':'));
+    let image = ImageReference::new(text);
+    let has_digest = image.digest().is_some_and(|digest| digest.contains(':'));
+    let is_image = is_valid && (image.tag().is_some() || has_digest);
     anyhow::ensure!(
         is_image || from_build::artifact_name(text).is_some(),
         "expected REGISTRY/REPOSITORY:TAG or osartifact/NAME. `kubectl kairos --help` lists the \
@@ -460,7 +456,7 @@ fn notes(connection: &Connection, upgrade: &Operation, spec: &Value) -> Vec<Stri
         ));
     }
     let image = spec["image"].as_str().unwrap_or_default();
-    if digest_in(image).is_none() {
+    if ImageReference::new(image).digest().is_none() {
         notes.push(format!(
             "If the tag has moved, name the new digest: {image}@sha256:DIGEST"
         ));

@@ -1,7 +1,7 @@
 //! What `upgrade --latest` remembers between its runs, in an annotation on the upgrade. Pure.
 
+use api_types::ImageReference;
 use api_types::names::ANNOTATION_AUTO_UPDATE;
-use api_types::nodeop::digest_in;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -55,10 +55,9 @@ impl UpdateRecord {
 /// Returns an image as `TAG` or `TAG@DIGEST`, by which it is also recognized in a mirror.
 /// `resolved` is the digest of an image that names none.
 pub(crate) fn short_name(image: &str, resolved: Option<&str>) -> String {
-    let name = image.split('@').next().unwrap_or_default();
-    let last = name.rsplit('/').next().unwrap_or_default();
-    let (_, tag) = last.split_once(':').unwrap_or_default();
-    match digest_in(image).or(resolved) {
+    let image = ImageReference::new(image);
+    let tag = image.tag().unwrap_or_default();
+    match image.digest().or(resolved) {
         Some(digest) => format!("{tag}@{digest}"),
         None => tag.to_owned(),
     }

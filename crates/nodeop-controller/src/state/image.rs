@@ -6,7 +6,8 @@
 //! same ID. A kubelet does not say whether it has used a local copy or has pulled the image after
 //! all. So when the first node reports the image, one more Pod asks the registry.
 
-use api_types::nodeop::{ImageSource, NodeOp, PendingLookup, ResolvedImage, digest_in};
+use api_types::ImageReference;
+use api_types::nodeop::{ImageSource, NodeOp, PendingLookup, ResolvedImage};
 
 /// The `imagePullPolicy` of a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
@@ -87,7 +88,8 @@ pub(crate) fn request(
     agent_image: Option<&str>,
 ) -> Request {
     let is_resolved = recorded.is_some_and(|image| image.pending != Some(PendingLookup::Registry));
-    let is_local = is_resolved || digest_in(name).is_some() || Some(name) == agent_image;
+    let is_local =
+        is_resolved || ImageReference::new(name).digest().is_some() || Some(name) == agent_image;
     Request {
         reference: recorded.map_or_else(|| name.to_owned(), ResolvedImage::reference),
         policy: if is_local {
@@ -123,7 +125,7 @@ pub(crate) fn observe(record: &mut Option<ResolvedImage>, pod: &Observation<'_>)
         source,
         ..ResolvedImage::default()
     };
-    if let Some(digest) = digest_in(pod.name) {
+    if let Some(digest) = ImageReference::new(pod.name).digest() {
         record.get_or_insert_with(|| ResolvedImage {
             digest: Some(digest.to_owned()),
             ..new(ImageSource::Spec)
@@ -165,7 +167,7 @@ pub(crate) fn observe(record: &mut Option<ResolvedImage>, pod: &Observation<'_>)
                 record.source = source;
                 // The digest of a copy may be one that only this node knows, as after an import.
                 if source == ImageSource::Registry {
-                    record.digest = digest_in(id).map(str::to_owned);
+                    record.digest = ImageReference::new(id).digest().map(str::to_owned);
                 }
             }
             compare(record, pod, id)
@@ -182,7 +184,7 @@ fn continue_lookup(
 ) -> Option<Verdict> {
     match (record.pending?, source, pull) {
         // An ID without a digest cannot come from a registry.
-        (_, ImageSource::Node, Pull::Done(id)) if digest_in(id).is_some() => {
+        (_, ImageSource::Node, Pull::Done(id)) if ImageReference::new(id).digest().is_some() => {
             record.pending = Some(PendingLookup::Registry);
             return Some(Verdict::Replace);
         }
@@ -196,7 +198,7 @@ fn continue_lookup(
 }
 
 fn compare(record: &mut ResolvedImage, pod: &Observation<'_>, id: &str) -> Verdict {
-    let found = digest_in(id).unwrap_or(id);
+    let found = ImageReference::new(id).digest().unwrap_or(id);
     if let Some(digest) = &record.digest {
         // One image can have several digests, of which the runtime reports any. So the ID counts
         // only for a Pod that did not ask for the digest.
@@ -227,12 +229,12 @@ fn compare(record: &mut ResolvedImage, pod: &Observation<'_>, id: &str) -> Verdi
 /// Returns `true` if an `imageID` names the repository of an image. Runtimes expand short names,
 /// such as `busybox` to `docker.io/library/busybox`, and cri-dockerd adds `docker-pullable://`.
 fn is_of_repository(id: &str, image: &str) -> bool {
-    let untagged = match image.rsplit_once(':') {
-        Some((repository, tag)) if !tag.contains('/') => repository,
-        _ => image,
-    };
-    let repository = id.split_once('@').map(|(repository, _)| repository);
-    let prefix = repository.and_then(|repository| repository.strip_suffix(untagged));
+    let id = ImageReference::new(id);
+    let image = ImageReference::new(image);
+    if id.digest().is_none() || image.digest().is_some() {
+        return false;
+    }
+    let prefix = id.without_digest().strip_suffix(image.repository());
     prefix.is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('/'))
 }
 

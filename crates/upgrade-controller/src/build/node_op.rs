@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use api_types::ImageReference;
 use api_types::agent::{SkipPolicy, Step, UnknownDigest, UpgradeOptions, UpgradeStage};
 use api_types::names::LABEL_NODEOPUPGRADE;
 use api_types::nodeop::{
-    Advanced, DrainOptions, NodeOp, NodeOpSpec, NodePhase, PreflightCommand, VerifyCommand,
-    digest_in, no_node,
+    Advanced, DrainOptions, NodeOp, NodeOpSpec, NodePhase, PreflightCommand, VerifyCommand, no_node,
 };
 use api_types::nodeopupgrade::{AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeSpec};
 use api_types::rollback::{self, RollbackScope};
@@ -302,14 +302,14 @@ fn options(
         SkipPolicy::SameVersion
     };
     // Only a digest that the user has named counts, not one that a retry has pinned.
-    let names_digest = digest_in(&upgrade.image).is_some();
+    let names_digest = ImageReference::new(&upgrade.image).digest().is_some();
     // If the nodes booted local copies of the image, the tag in the registry may name another
     // image. Matching release files then do not prove that a node runs the image.
     let follows_copies = stage == UpgradeStage::RecoveryAfterActive
         && accepted
             .pinned_image
             .as_deref()
-            .and_then(digest_in)
+            .and_then(|image| ImageReference::new(image).digest())
             .is_none();
     let unknown_digest = if names_digest || follows_copies {
         UnknownDigest::Upgrade

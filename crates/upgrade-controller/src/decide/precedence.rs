@@ -1,7 +1,7 @@
 //! Decides which of two upgrades takes precedence if they have different images for the same node.
 
+use api_types::ImageReference;
 use api_types::conditions::types;
-use api_types::nodeop::digest_in;
 use api_types::nodeopupgrade::{NodeOpUpgrade, UpgradePhase};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -187,7 +187,8 @@ fn digest(upgrade: &NodeOpUpgrade) -> Option<&str> {
         .image
         .as_ref()
         .and_then(|image| image.digest.as_deref());
-    resolved.or_else(|| digest_in(status.accepted.as_ref()?.pinned_image.as_ref()?))
+    resolved
+        .or_else(|| ImageReference::new(status.accepted.as_ref()?.pinned_image.as_ref()?).digest())
 }
 
 /// Returns a key that sorts older upgrades first. The name breaks ties, because objects from one

@@ -2,6 +2,7 @@
 
 use std::str::FromStr as _;
 
+use api_types::ImageReference;
 use api_types::osartifact::{
     ArtifactFile, ArtifactPhase, BuildReason, BuildWarning, WarningReason,
 };
@@ -254,7 +255,7 @@ fn report_rejection(decision: &mut Decision<'_>, rejection: &Rejection) {
 
 /// Returns the name of the pushed image with the digest that the step `push-image` has reported.
 fn pushed_image(plan: &Plan, digest: &str) -> Option<String> {
-    let (name, _tag) = plan.archive.as_ref()?.rsplit_once(':')?;
+    let name = ImageReference::new(plan.archive.as_ref()?).repository();
     plan.image.push.then(|| format!("{name}@{digest}"))
 }
 

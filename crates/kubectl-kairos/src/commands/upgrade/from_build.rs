@@ -1,6 +1,7 @@
 //! `kubectl kairos upgrade osartifact/NAME`: finds the image that the current build has pushed.
 
 use anyhow::{Context as _, bail, ensure};
+use api_types::ImageReference;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::build::rbac::Permissions;
@@ -64,8 +65,10 @@ pub(super) async fn pushed_image(connection: &Connection, name: &str) -> anyhow:
             artifact.warnings().for_each(|warning| note(&warning));
             let pushed = artifact.status.image.as_ref().with_context(no_push)?;
             // The digest decides what is pulled. The tag is for `kubectl get` and the dashboards.
-            return Ok(match artifact.spec["image"]["buildImage"]["tag"].as_str() {
-                Some(tag) => pushed.replacen('@', &format!(":{tag}@"), 1),
+            let tag = artifact.spec["image"]["buildImage"]["tag"].as_str();
+            let image = ImageReference::new(pushed);
+            return Ok(match tag.zip(image.digest()) {
+                Some((tag, digest)) => format!("{}:{tag}@{digest}", image.without_digest()),
                 None => pushed.clone(),
             });
         }

@@ -9,7 +9,7 @@ mod tests;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail, ensure};
-use api_types::nodeop::digest_in;
+use api_types::ImageReference;
 use k8s_openapi::jiff::Timestamp;
 use oci_client::Reference;
 use serde_json::{Value, json};
@@ -170,7 +170,7 @@ impl<'a> Source<'a> {
         let next = channel.next_release(&tags, &tried, approved.as_ref());
         if let Ok(Offer::Newer(next)) = &next {
             // Keep naming a digest, because an admission policy may require it.
-            if digest_in(self.upgrade.image()).is_none() {
+            if ImageReference::new(self.upgrade.image()).digest().is_none() {
                 return Ok(Offer::Newer(next.clone()));
             }
             let digest = self
@@ -267,7 +267,7 @@ impl<'a> Source<'a> {
             return Offer::Withdrawn { previous: None };
         };
         let mut image = entry.image.clone();
-        if digest_in(&image).is_none()
+        if ImageReference::new(&image).digest().is_none()
             && let Some(digest) = &entry.digest
             && let Ok((repository, tag)) = split_image(&entry.image)
             && repository == self.repository

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, bail, ensure};
+use api_types::ImageReference;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use serde_json::Value;
@@ -20,16 +21,13 @@ const FIRST_HADRON_MAJOR: u64 = 4;
 
 /// Returns the repository and the tag of an image, as they are written.
 pub(super) fn split_image(image: &str) -> anyhow::Result<(&str, &str)> {
-    let (name, _) = image.split_once('@').unwrap_or((image, ""));
-    name.rsplit_once(':')
-        // A colon before a slash starts a port, not a tag.
-        .filter(|(_, tag)| !tag.contains('/'))
-        .with_context(|| {
-            format!(
-                "{image} has no tag to follow. Upgrade once to an image with a tag, such as \
-                 :stable."
-            )
-        })
+    let reference = ImageReference::new(image);
+    let tag = reference.tag().with_context(|| {
+        format!(
+            "{image} has no tag to follow. Upgrade once to an image with a tag, such as :stable."
+        )
+    })?;
+    Ok((reference.repository(), tag))
 }
 
 /// The releases that may follow a tag with a version.

@@ -13,9 +13,10 @@
 //! completes. Otherwise, the retries would end the alert about a cause that never goes away.
 
 use anyhow::{bail, ensure};
+use api_types::ImageReference;
 use api_types::conditions::{Reason, types};
 use api_types::names::ANNOTATION_FINISHED;
-use api_types::nodeop::{FailedState, NodePhase, NodeReason, NodeStatus, digest_in};
+use api_types::nodeop::{FailedState, NodePhase, NodeReason, NodeStatus};
 use api_types::nodeopupgrade::{HistoryEntry, UpgradePhase, UpgradeResult};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::conditions;
@@ -170,9 +171,10 @@ pub(super) fn current_digest(upgrade: &Operation) -> Option<&str> {
     let resolved = status
         .image
         .as_ref()
-        .filter(|resolved| resolved.name.split('@').next() == Some(image));
+        .filter(|resolved| ImageReference::new(&resolved.name).without_digest() == image);
     let recorded = status.history.first().filter(|last| last.image == image);
-    digest_in(image)
+    ImageReference::new(image)
+        .digest()
         .or_else(|| resolved?.digest.as_deref())
         .or_else(|| recorded?.image_digest())
 }
@@ -206,11 +208,15 @@ impl Tried {
     }
 
     pub(super) fn tags(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter_map(|image| image.split('@').next())
+        self.0
+            .iter()
+            .map(|image| ImageReference::new(image).without_digest())
     }
 
     pub(super) fn has_digest(&self, digest: &str) -> bool {
-        self.0.iter().any(|image| digest_in(image) == Some(digest))
+        self.0
+            .iter()
+            .any(|image| ImageReference::new(image).digest() == Some(digest))
     }
 
     pub(super) fn explain(image: &str) -> String {
