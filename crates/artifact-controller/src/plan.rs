@@ -7,6 +7,7 @@
 pub(crate) mod formats;
 pub(crate) mod generated;
 pub(crate) mod paths;
+pub(crate) mod run_option;
 pub(crate) mod step_name;
 pub(crate) mod steps;
 pub(crate) mod tools;

@@ -3,6 +3,7 @@
 use api_types::osartifact::OciSpec;
 
 use super::formats::{Format, output_steps};
+use super::run_option::RunOption;
 use super::step_name::StepName;
 use super::tools::command_line::{Argv, CommandLine, Pull};
 use super::tools::{auroraboot, buildah};
@@ -17,15 +18,15 @@ pub(crate) struct Step {
     /// The name of the step.
     pub(crate) name: StepName,
     /// Options of `artifact-worker run`, which runs the commands.
-    pub(crate) options: Argv,
+    pub(crate) options: Vec<RunOption>,
     /// The commands to run, in this order. Empty for steps that the worker does itself.
     pub(crate) commands: Vec<Argv>,
 }
 
-fn step(name: StepName, options: &[&str], commands: Vec<Argv>) -> Step {
+fn step(name: StepName, options: &[RunOption], commands: Vec<Argv>) -> Step {
     Step {
         name,
-        options: CommandLine::new(options).positional(&[]),
+        options: options.to_vec(),
         commands,
     }
 }
@@ -48,11 +49,10 @@ pub(crate) fn steps(plan: &Plan) -> Vec<Step> {
     {
         // A killed build may have left files in the scratch volume, which this build would mistake
         // for its own.
-        let clear = ["--clear", paths::SCRATCH].map(str::to_owned);
-        first_tool.options.extend(clear);
+        first_tool.options.push(RunOption::Clear(paths::SCRATCH));
     }
     if let Some(completes_system) = steps.last_mut() {
-        completes_system.options.push("--check-system".to_owned());
+        completes_system.options.push(RunOption::CheckSystem);
     }
     let outputs = output_steps(&plan.formats);
     steps.extend(outputs.into_iter().map(|name| plan.output(name)));
@@ -65,7 +65,7 @@ pub(crate) fn steps(plan: &Plan) -> Vec<Step> {
     {
         reads_root_last
             .options
-            .extend(["--discard", paths::ROOT].map(str::to_owned));
+            .push(RunOption::Discard(paths::ROOT));
     }
     steps.push(step(StepName::Collect, &[], Vec::new()));
     steps.extend(plan.image.push.then(|| plan.push()));
@@ -119,7 +119,7 @@ impl Plan {
     }
 
     /// Returns the step that builds an image from a Dockerfile, under these conditions.
-    fn build(&self, name: StepName, conditions: &[&str]) -> Step {
+    fn build(&self, name: StepName, conditions: &[RunOption]) -> Step {
         let (dockerfile, file) = match name {
             StepName::BuildImage => (paths::DOCKERFILE, paths::BUILT_ARCHIVE),
             _ => (paths::CONVERT_DOCKERFILE, paths::CONVERTED_ARCHIVE),
@@ -141,37 +141,38 @@ impl Plan {
         let mut step = step(name, conditions, commands);
         if self.image.storage_volume.is_some() && is_first {
             // Layers of a build that was killed would hide newer base images.
-            step.options
-                .extend(["--clear", paths::STORAGE].map(str::to_owned));
+            step.options.push(RunOption::Clear(paths::STORAGE));
         }
         if self.reuses_image_in() == Some(name) {
-            step.options.extend(["--reuse", file].map(str::to_owned));
+            step.options.push(RunOption::Reuse(file));
         }
         if self.reuses_image_in().is_some() {
-            step.options.push("--record-origin".to_owned());
+            step.options.push(RunOption::RecordOrigin);
         }
         if name == StepName::ConvertImage && self.needs_root() {
             // Free the space for AuroraBoot. buildah's storage is no longer needed, because a push
             // loads the image from its archive. The temporary files include the directories of `RUN
             // --mount=type=cache`.
-            step.options
-                .extend(["--discard", paths::STORAGE, "--discard", paths::TMP].map(str::to_owned));
+            step.options.extend([
+                RunOption::Discard(paths::STORAGE),
+                RunOption::Discard(paths::TMP),
+            ]);
         }
         if self.may_quote_secrets(name) {
-            step.options.push("--omit-instruction".to_owned());
+            step.options.push(RunOption::OmitInstruction);
         }
         step
     }
 
     /// Returns the step that unpacks an image to the root file system, under these conditions.
-    fn unpack(&self, name: StepName, image: &str, conditions: &[&str]) -> Step {
+    fn unpack(&self, name: StepName, image: &str, conditions: &[RunOption]) -> Step {
         let mut commands = vec![auroraboot::unpack(image, paths::ROOT, &self.pull())];
         // Without `arch`, AuroraBoot detects the image's architecture. It always signs for the
         // node's architecture, though, so a signed image is checked too.
         if self.files.arch.is_some() || self.is_signed() {
             commands.push(self.worker("check-architecture", &[]));
         }
-        let options = [conditions, &["--clear", paths::ROOT]].concat();
+        let options = [conditions, &[RunOption::Clear(paths::ROOT)]].concat();
         step(name, &options, commands)
     }
 
@@ -199,14 +200,12 @@ impl Plan {
         // A conversion reads neither the root file system nor the built archive, and replaces both,
         // so they are removed first.
         let options = [
-            "--unless-kairos",
-            "--clear",
-            paths::ROOT,
-            "--remove",
-            paths::BUILT_ARCHIVE,
+            RunOption::UnlessKairos,
+            RunOption::Clear(paths::ROOT),
+            RunOption::Remove(paths::BUILT_ARCHIVE),
         ];
         steps.push(self.build(StepName::ConvertImage, &options));
-        let condition = ["--if-exists", paths::CONVERTED_ARCHIVE];
+        let condition = [RunOption::IfExists(paths::CONVERTED_ARCHIVE)];
         steps.push(self.unpack(StepName::UnpackConverted, &converted, &condition));
     }
 
@@ -235,7 +234,7 @@ impl Plan {
             buildah::pull(&archive, &load),
             buildah::push(name, name, self.auth_file(), insecure),
         ];
-        let options = ["--finish-with", paths::PUSHED_DIGEST];
+        let options = [RunOption::FinishWith(paths::PUSHED_DIGEST)];
         step(StepName::PushImage, &options, commands)
     }
 
@@ -252,23 +251,18 @@ impl Plan {
         let cloud_config = files.cloud_config_ref.as_ref().map(|_| paths::CLOUD_CONFIG);
         // AuroraBoot writes the cloud config into its log. This also applies to steps without
         // `--cloud-config`, which get the cloud config in an overlay or in the ISO.
-        let hide = ["--hide", paths::CLOUD_CONFIG];
-        let mut options = if cloud_config.is_some() {
-            hide.to_vec()
-        } else {
-            Vec::new()
-        };
+        let mut options: Vec<RunOption> = cloud_config.map(RunOption::Hide).into_iter().collect();
         let commands = match name {
             StepName::BuildIso => {
                 let has_overlay = files.overlay_iso_volume.is_some() || files.grub_config.is_some();
                 let overlay = has_overlay.then_some(paths::ISO_OVERLAY);
                 if has_overlay {
-                    options.push("--iso-overlay");
+                    options.push(RunOption::IsoOverlay);
                 }
                 vec![auroraboot::build_iso(cloud_config, overlay, self.arch())]
             }
             StepName::BuildCloudImage => {
-                options.push("--loop-devices");
+                options.push(RunOption::LoopDevices);
                 vec![auroraboot::disk(
                     &self.disk_settings,
                     cloud_config,

@@ -42,6 +42,7 @@ const REUSED: &str = "The image of the previous build was reused, because its Do
 
 /// The commands to run, and the conditions for running them.
 #[derive(Debug, Args)]
+#[cfg_attr(test, derive(PartialEq))]
 #[expect(clippy::struct_excessive_bools, reason = "command-line switches")]
 pub(super) struct Run {
     /// Do nothing if the root file system is already a Kairos system.
@@ -288,5 +289,58 @@ fn create_loop_devices(devices: &Path) {
         let path = devices.join(format!("loop{number}"));
         let device = makedev(LOOP, number);
         mknodat(CWD, &path, FileType::BlockDevice, mode, device).ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::Run;
+    use crate::plan::run_option::RunOption;
+    use crate::worker::StepArgs;
+
+    #[test]
+    fn every_planned_option_reaches_its_field() {
+        let options: [RunOption; <RunOption as strum::EnumCount>::COUNT] = [
+            RunOption::UnlessKairos,
+            RunOption::IfExists("/condition"),
+            RunOption::Clear("/cleared"),
+            RunOption::Remove("/removed"),
+            RunOption::LoopDevices,
+            RunOption::IsoOverlay,
+            RunOption::Hide("/hidden"),
+            RunOption::OmitInstruction,
+            RunOption::Reuse("/reused"),
+            RunOption::RecordOrigin,
+            RunOption::CheckSystem,
+            RunOption::Discard("/discarded"),
+            RunOption::FinishWith("/message"),
+        ];
+        let args = ["artifact-worker", "run"]
+            .map(str::to_owned)
+            .into_iter()
+            .chain(options.into_iter().flat_map(RunOption::into_args))
+            .chain(["--", "true"].map(str::to_owned));
+        let StepArgs::Run(parsed) = StepArgs::try_parse_from(args).unwrap() else {
+            panic!("expected the subcommand run");
+        };
+        let expected = Run {
+            unless_kairos: true,
+            if_exists: Some("/condition".into()),
+            clear: vec!["/cleared".into()],
+            remove: Some("/removed".into()),
+            loop_devices: true,
+            iso_overlay: true,
+            hide: Some("/hidden".into()),
+            omit_instruction: true,
+            reuse: Some("/reused".into()),
+            record_origin: true,
+            check_system: true,
+            discard: vec!["/discarded".into()],
+            finish_with: Some("/message".into()),
+            commands: vec!["true".into()],
+        };
+        assert_eq!(parsed, expected);
     }
 }

@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::volumes::{clean_up_mounts, mounts, uses_pull_secrets};
 use crate::args::Settings;
+use crate::plan::run_option::RunOption;
 use crate::plan::step_name::{Privileges, StepName, Tool};
 use crate::plan::steps::Step;
 use crate::plan::{Plan, paths};
@@ -109,7 +110,7 @@ fn command(step: &Step) -> Vec<String> {
         return [WORKER, step.name.name()].map(str::to_owned).to_vec();
     }
     let mut command: Vec<String> = [paths::WORKER, "run"].map(str::to_owned).to_vec();
-    command.extend(step.options.iter().cloned());
+    command.extend(step.options.iter().copied().flat_map(RunOption::into_args));
     command.push("--".to_owned());
     let args = step.commands.join(&THEN.to_owned());
     // Escape `$`. In a build argument, Kubernetes would otherwise turn `$$` into `$`, and replace

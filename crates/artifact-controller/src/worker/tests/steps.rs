@@ -1,6 +1,7 @@
 //! Tests whole steps with the options that the controller gives them, and a script as their tool.
 
 use super::*;
+use crate::plan::run_option::RunOption;
 use crate::plan::steps::steps;
 
 /// Runs a step of the prepared plan. Returns its error or its termination message.
@@ -11,9 +12,10 @@ fn run_step(sandbox: &Sandbox, name: StepName, script: &str) -> String {
         .find(|step| step.name == name)
         .unwrap()
         .options
-        .iter()
+        .into_iter()
         // It needs buildah.
-        .filter(|option| *option != "--record-origin")
+        .filter(|option| *option != RunOption::RecordOrigin)
+        .flat_map(RunOption::into_args)
         .map(|option| option.replace("/build/", &format!("{top}/build/")))
         .collect();
     let script = format!("cd {top}; {script}");
