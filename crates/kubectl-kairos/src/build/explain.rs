@@ -1,7 +1,6 @@
 //! Adds a remedy to API errors. Pure.
 
-use std::error::Error;
-use std::fmt;
+use std::error::Error as _;
 use std::io;
 use std::iter::successors;
 
@@ -12,28 +11,14 @@ use operator_runtime::client::{ApiError, ErrorKind};
 use crate::build::rbac::Permissions;
 
 /// A resource is forbidden or not installed. Other resources may still be accessible.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct Inaccessible(String);
 
-impl fmt::Display for Inaccessible {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.0)
-    }
-}
-
-impl Error for Inaccessible {}
-
 /// An object no longer has the version that a write expects.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct Conflict(String);
-
-impl fmt::Display for Conflict {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.0)
-    }
-}
-
-impl Error for Conflict {}
 
 /// Returns the error followed by its remedy. `server` is the address of the API server.
 pub(crate) fn explain(

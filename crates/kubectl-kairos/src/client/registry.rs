@@ -2,7 +2,6 @@
 //! client honors `HTTPS_PROXY`, `NO_PROXY` and the CA certificates of the system.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -159,9 +158,11 @@ async fn send<T>(
 }
 
 /// The error of a registry that works, but does not give what was asked for. Contains the message.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Refusal {
+    #[error("{0}")]
     NotFound(String),
+    #[error("{0}")]
     Denied(String),
 }
 
@@ -184,15 +185,6 @@ impl Refusal {
         }
     }
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::NotFound(message) | Self::Denied(message)) = self;
-        formatter.write_str(message)
-    }
-}
-
-impl std::error::Error for Refusal {}
 
 /// What `docker login` or `podman login` has stored for a registry.
 enum Login {

@@ -1,7 +1,6 @@
 //! Copies files out of a Pod and verifies them. Data goes to `NAME.part`, which is renamed only
 //! once its checksum matches.
 
-use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -32,16 +31,9 @@ const MAX_TAR_OVERHEAD_BYTES: u64 = 64 * 1024 * 1024;
 type Exec<'a> = &'a dyn Fn() -> Command;
 
 /// `kubectl exec` has failed. Contains its stderr.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("kubectl exec failed: {0}")]
 pub(super) struct ExecFailed(String);
-
-impl fmt::Display for ExecFailed {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "kubectl exec failed: {}", self.0)
-    }
-}
-
-impl std::error::Error for ExecFailed {}
 
 /// Fails if the finished download could not be renamed to its place in `local`. A file may replace
 /// a file, and a directory only an empty directory.
