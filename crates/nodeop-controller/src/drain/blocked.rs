@@ -26,7 +26,8 @@ const MIN_START_TIME: SignedDuration = SignedDuration::from_mins(10);
 impl DrainPlan {
     /// Returns the next step if a PDB keeps the only Pod of a workload, such as a single instance
     /// of CloudNativePG. Its operator has no other Pod to hand over to, however long the drain
-    /// waits.
+    /// waits. See `BuildPrimaryPodDisruptionBudget`:
+    /// <https://github.com/cloudnative-pg/cloudnative-pg/blob/0e3b79b695/pkg/specs/poddisruptionbudget.go>
     pub(super) fn advice_for_single_pod(&self) -> Option<String> {
         self.choice.evict.iter().find_map(|(pod, _)| {
             let workload = Workload::for_long_running_pod(pod)?;
@@ -60,6 +61,7 @@ impl DrainPlan {
             // A blocked drain stays blocked until a Pod leaves, which saves the requests below.
             Some(NodeReason::DrainBlocked) => return Ok(false),
             // Longhorn's PDB allows no eviction while the drain itself delays a Pod with a volume.
+            // `pdb::may_await_detach` links to the source.
             _ if needs_operator && delays_volume => return Ok(true),
             _ if needs_operator => STALL_THRESHOLD,
             Some(NodeReason::Draining | NodeReason::WorkloadsNotReady) => REACTION_TIME,

@@ -5,10 +5,12 @@
 //! critical Pods go last, because they provide storage or DNS. That makes four [`Stage`]s.
 //!
 //! A stage starts when each Pod of the earlier stages is gone or has been denied. It does not wait
-//! for denied Pods: Longhorn's PDB, for example, stays closed until the volumes of the later stages
-//! are detached. The second wave also waits for the replacements; see `workloads::before_command`.
-//! And it waits for a Job whose PDB keeps it on the node, because that may be the backup of a
-//! pinned database.
+//! for denied Pods: [Longhorn's PDB], for example, stays closed until the volumes of the later
+//! stages are detached. The second wave also waits for the replacements; see
+//! `workloads::before_command`. And it waits for a Job whose PDB keeps it on the node, because that
+//! may be the backup of a pinned database.
+//!
+//! [Longhorn's PDB]: https://github.com/longhorn/longhorn-manager/blob/002a6a67e4/controller/instance_manager_controller.go
 
 use std::collections::BTreeMap;
 

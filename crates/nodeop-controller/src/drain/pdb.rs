@@ -235,6 +235,9 @@ pub(crate) fn is_managed(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
 /// detached, as Longhorn does for its instance managers. A Pod with a PVC, such as a database or a
 /// Kafka broker, does not count, because it consumes storage rather than providing it. Rook's Pods
 /// do not count either: they belong to Deployments, and Rook does not wait for a detach.
+///
+/// See Longhorn's `canDeleteInstanceManagerPDB`:
+/// <https://github.com/longhorn/longhorn-manager/blob/002a6a67e4/controller/instance_manager_controller.go>
 pub(super) fn may_await_detach(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
     is_managed(pdbs, pod)
         && custom_owner(&pod.metadata).is_some()

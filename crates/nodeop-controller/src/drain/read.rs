@@ -255,7 +255,8 @@ async fn served_elsewhere(
 }
 
 /// Returns [`Facts::awaited_volumes`]. Longhorn, for example, lifts the PDB of its Pod only when no
-/// volume is attached to the node.
+/// volume is attached to the node. See `canDeleteInstanceManagerPDB`:
+/// <https://github.com/longhorn/longhorn-manager/blob/002a6a67e4/controller/instance_manager_controller.go>
 async fn awaited_volumes(
     pass: &ReconcileContext<'_>,
     node: &str,

@@ -312,6 +312,8 @@ fn is_last_ready(pod: &Pod, facts: &Facts<'_>) -> bool {
 
 /// Returns `true` if the Pod looks like a database instance in a switchover, and may be evicted.
 /// CloudNativePG, for example, takes its primary out of all PDBs during a switchover.
+/// Its PDBs select Pods by their role label, which `markOldPrimaryAsUnhealthy` changes:
+/// <https://github.com/cloudnative-pg/cloudnative-pg/blob/00da6b3c5d/internal/controller/replicas.go>
 fn hands_over(pod: &Pod, facts: &Facts<'_>) -> bool {
     let target = facts.target;
     let looks_like_switchover = pdb::custom_owner(&pod.metadata).is_some()
