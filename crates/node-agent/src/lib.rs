@@ -15,6 +15,7 @@
 //! | [`upgrade`] | installs the container's image on the node, and arms the rollback watchdog |
 //! | [`rollback`] | makes the node boot its passive image |
 //! | `control_plane` | finds the control-plane components that have to be back after an upgrade |
+//! | `datastore` | decides whether the previous image can read the node's datastore |
 //! | `trusted_boot`, `pe` | decide whether a node with Trusted Boot can start a signed file |
 //! | `cause` | finds the cause of a failed write |
 //! | [`container`] | the environment of upgrade and rollback steps, which tests replace |
@@ -27,6 +28,7 @@ mod cause;
 mod chroot;
 pub mod container;
 mod control_plane;
+mod datastore;
 mod enter;
 mod files;
 pub mod image;

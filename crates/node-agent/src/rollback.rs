@@ -14,6 +14,7 @@ use kairos_host::root::HostRoot;
 
 use crate::container::{Container, Exit};
 use crate::control_plane::{self, ComponentList};
+use crate::datastore::{Downgrade, has_datastore, kubernetes_downgrade};
 use crate::last_upgrade::{self, PreviousImage};
 use crate::pe::PeFile;
 use crate::trusted_boot::RunningSystem;
@@ -21,14 +22,6 @@ use crate::upgrade::watchdog;
 
 /// The directories of the node in which commands are searched.
 const NODE_PATH: [&str; 4] = ["usr/sbin", "usr/bin", "sbin", "bin"];
-/// Directories in /var/lib that identify a node with a datastore, regardless of its labels.
-const DATASTORES: [&str; 5] = [
-    "etcd/member",
-    "k0s/etcd",
-    "k0s/db",
-    "rancher/k3s/server/db",
-    "rancher/rke2/server/db",
-];
 
 const USE_CONSOLE: &str = "Choose the entry Kairos (fallback) at the console of the node.";
 const UPGRADE: &str = "Upgrade the node to a working image.";
@@ -271,19 +264,9 @@ fn passive_release(host: &HostRoot, commands: &Commands) -> Result<Release, Exit
     Ok(passive?)
 }
 
-/// Returns `true` if the node has a datastore, by its role or by its files.
-pub(crate) fn has_datastore(host: &HostRoot, role: NodeRole) -> bool {
-    role == NodeRole::ControlPlane
-        || DATASTORES
-            .iter()
-            .any(|path| host.exists(&format!("var/lib/{path}")))
-}
-
 /// Fails if the passive image has an older minor version of Kubernetes than the running system.
-pub(crate) fn check_kubernetes_minor(running: &Release, passive: &Release) -> Result<(), Exit> {
-    if let Some((previous, current)) = passive.kubernetes_minor().zip(running.kubernetes_minor())
-        && previous < current
-    {
+fn check_kubernetes_minor(running: &Release, passive: &Release) -> Result<(), Exit> {
+    if let Some(Downgrade { current, previous }) = kubernetes_downgrade(running, passive) {
         return Err(failure(
             format!(
                 "The previous image has Kubernetes {previous}, which may not read the {current} \

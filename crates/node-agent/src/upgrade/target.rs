@@ -17,7 +17,7 @@ use kairos_host::root::HostRoot;
 
 use super::args::UpgradeArgs;
 use crate::container::Container;
-use crate::rollback;
+use crate::datastore::{has_datastore, kubernetes_downgrade};
 use crate::trusted_boot;
 
 /// Records the last image that was written to the active slot. /run is empty after each boot.
@@ -226,8 +226,8 @@ impl<'a> Target<'a> {
     /// Returns a recommendation to roll back if the passive image has the requested version, unless
     /// the rollback would reject its Kubernetes. Detecting this requires debugfs in the image.
     pub(super) fn rollback_advice(&self) -> Option<String> {
-        let is_rejected = rollback::has_datastore(&self.node_root, self.role().ok()?)
-            && rollback::check_kubernetes_minor(&self.node, &self.image).is_err();
+        let is_rejected = has_datastore(&self.node_root, self.role().ok()?)
+            && kubernetes_downgrade(&self.node, &self.image).is_some();
         if self.boot.state != BootState::Active || self.was_moved_to_passive() || is_rejected {
             return None;
         }
