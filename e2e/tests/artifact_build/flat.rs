@@ -1,12 +1,13 @@
 //! Applies the manifests in the older, flat form, creates the objects that they reference, and
 //! reads back the build output. `serving.rs` tests the manifest that uploads to a web server.
 
-use e2e::cluster::Cluster;
 use futures::future::FutureExt as _;
 use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::fixture::{Fixture, run_all};
+use super::site::Load::ManyBuilds;
+use super::site::shared;
 
 const MANIFESTS: [&str; 4] = [
     include_str!("../data/compat/osartifact-advanced.yaml"),
@@ -49,31 +50,36 @@ root custom-build-artifacts/custom-build.iso
 grep 'Version: 2.0.0' /tmp/root/etc/build-info
 "#;
 
-pub(crate) async fn flat_manifests_are_built(cluster: &Cluster, fixture: &Fixture) {
-    create_referenced_objects(fixture).await;
-    let mut builds = Vec::new();
-    for text in MANIFESTS {
-        // The only change: the checksum of such a large disk would take long.
-        let text = text.replace("diskSize: \"10G\"", "diskSize: \"100M\"");
-        for object in cluster.apply_yaml(&text).await.unwrap() {
-            let types = object.types.as_ref();
-            if types.is_some_and(|types| types.kind == "OSArtifact") {
-                let name = object.name_any();
-                fixture.volume(&format!("{name}-artifacts")).await;
-                builds.push(async move { assert_built(fixture, &name).await }.boxed_local());
+#[test]
+fn flat_manifests_are_built() {
+    shared(ManyBuilds, async |site| {
+        let cluster = &site.cluster;
+        let fixture = &site.fixture;
+        create_referenced_objects(fixture).await;
+        let mut builds = Vec::new();
+        for text in MANIFESTS {
+            // The only change: the checksum of such a large disk would take long.
+            let text = text.replace("diskSize: \"10G\"", "diskSize: \"100M\"");
+            for object in cluster.apply_yaml(&text).await.unwrap() {
+                let types = object.types.as_ref();
+                if types.is_some_and(|types| types.kind == "OSArtifact") {
+                    let name = object.name_any();
+                    fixture.volume(&format!("{name}-artifacts")).await;
+                    builds.push(async move { assert_built(fixture, &name).await }.boxed_local());
+                }
             }
         }
-    }
-    assert_eq!(builds.len(), FILES.len());
-    run_all(builds, FILES.len()).await;
-    fixture.read_volumes("read-older-files", SCRIPT).await;
-    let warnings = fixture.end_ready("advanced-build").await.warnings;
-    assert!(
-        warnings
-            .iter()
-            .any(|warning| warning.message.starts_with("grubConfig has no boot entry")),
-        "{warnings:?}"
-    );
+        assert_eq!(builds.len(), FILES.len());
+        run_all(builds, FILES.len()).await;
+        fixture.read_volumes("read-older-files", SCRIPT).await;
+        let warnings = fixture.end_ready("advanced-build").await.warnings;
+        assert!(
+            warnings
+                .iter()
+                .any(|warning| warning.message.starts_with("grubConfig has no boot entry")),
+            "{warnings:?}"
+        );
+    });
 }
 
 /// Creates the Secrets that the manifests reference but do not define.

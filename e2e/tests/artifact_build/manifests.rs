@@ -16,6 +16,8 @@ use serde_json::json;
 
 use super::fixture::{Fixture, run_all};
 use super::servers::{TOKEN, assert_pushed};
+use super::site::Load::ManyBuilds;
+use super::site::shared;
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/compat/nested");
 /// The manifest that needs a node with another architecture.
@@ -68,44 +70,46 @@ grep kernel /tmp/iso/EFI/kairos/norole.efi
 
 /// Builds every manifest in [`DIRECTORY`] and checks the output. `certificate` is the corporate CA
 /// certificate.
-pub(crate) async fn nested_manifests_are_built(
-    cluster: &Cluster,
-    fixture: &Fixture,
-    certificate: &str,
-) {
-    let certificate = certificate
-        .lines()
-        .filter(|line| !line.starts_with('-'))
-        .collect::<Vec<_>>()
-        .join("\n    ");
-    let mut builds = Vec::new();
-    for entry in fs::read_dir(DIRECTORY).unwrap() {
-        let path = entry.unwrap().path();
-        let manifest = path.file_stem().unwrap().to_string_lossy().into_owned();
-        let text = fs::read_to_string(&path)
-            .unwrap()
-            .replace("(the company's certificate)", &certificate)
-            // Shrink the disk, because computing the checksum of a large one takes minutes.
-            .replace("diskSize: \"40000\"", "diskSize: \"400\"");
-        let applied = cluster.apply_yaml(&text).await.unwrap();
-        let name = applied.last().unwrap().name_any();
-        fixture.volume(&format!("{name}-artifacts")).await;
-        let build = async move {
-            if manifest == JETSON {
-                assert_unschedulable(fixture, &name).await;
-            } else {
-                assert_built(fixture, &manifest, &name).await;
-            }
-        };
-        builds.push(build.boxed_local());
-    }
-    create_referenced_objects(cluster, fixture).await;
-    let count = builds.len();
-    run_all(builds, count).await;
-    fixture.read_volumes("read-files", SCRIPT).await;
-    options_reach_tools(fixture).await;
-    registry_proxy_and_exporter_are_used(cluster, fixture).await;
-    files_edit_builds_no_image(fixture).await;
+#[test]
+fn nested_manifests_are_built() {
+    shared(ManyBuilds, async |site| {
+        let cluster = &site.cluster;
+        let fixture = &site.fixture;
+        let certificate = site.start_servers().await;
+        let certificate = certificate
+            .lines()
+            .filter(|line| !line.starts_with('-'))
+            .collect::<Vec<_>>()
+            .join("\n    ");
+        let mut builds = Vec::new();
+        for entry in fs::read_dir(DIRECTORY).unwrap() {
+            let path = entry.unwrap().path();
+            let manifest = path.file_stem().unwrap().to_string_lossy().into_owned();
+            let text = fs::read_to_string(&path)
+                .unwrap()
+                .replace("(the company's certificate)", &certificate)
+                // Shrink the disk, because computing the checksum of a large one takes minutes.
+                .replace("diskSize: \"40000\"", "diskSize: \"400\"");
+            let applied = cluster.apply_yaml(&text).await.unwrap();
+            let name = applied.last().unwrap().name_any();
+            fixture.volume(&format!("{name}-artifacts")).await;
+            let build = async move {
+                if manifest == JETSON {
+                    assert_unschedulable(fixture, &name).await;
+                } else {
+                    assert_built(fixture, &manifest, &name).await;
+                }
+            };
+            builds.push(build.boxed_local());
+        }
+        create_referenced_objects(cluster, fixture).await;
+        let count = builds.len();
+        run_all(builds, count).await;
+        fixture.read_volumes("read-files", SCRIPT).await;
+        options_reach_tools(fixture).await;
+        registry_proxy_and_exporter_are_used(cluster, fixture).await;
+        files_edit_builds_no_image(fixture).await;
+    });
 }
 
 /// Creates the objects that the manifests reference but do not define. The builds wait for them.

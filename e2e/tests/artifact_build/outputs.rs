@@ -2,8 +2,6 @@
 
 use api_types::osartifact::{ArtifactPhase, OSArtifactStatus, WarningReason};
 use e2e::assets::BUILDAH_VERSION;
-use e2e::cluster::Cluster;
-use e2e::nodes::RealNodes;
 use e2e::objects;
 use e2e::wait::eventually;
 use kube::api::LogParams;
@@ -12,6 +10,8 @@ use serde_json::{Value, json};
 use super::fixture::{Driver, Fixture};
 use super::images::{self, KAIROS, REGISTRY, in_registry};
 use super::servers::{PUSHED, assert_pushed};
+use super::site::Load::FewBuilds;
+use super::site::shared;
 
 pub(crate) const TOKEN: &str = "correct-horse-battery";
 
@@ -54,110 +54,118 @@ fn scratch_volume(fixture: &Fixture, directory: &str) -> Value {
 }
 
 /// Both builds use one scratch volume. An edit of the formats keeps the digest.
-pub(crate) async fn concurrent_builds_have_one_system_each(cluster: &Cluster, fixture: &Fixture) {
-    let namespace = &fixture.namespace;
-    for name in ["a", "b"] {
-        let config = format!("#cloud-config\nhostname: cloud-config-of-{name}\n");
-        let entries = json!({"cloud-config.yaml": config, "overlay": name});
-        fixture.secret(name, "Opaque", entries).await;
-        let dockerfile = format!("FROM {KAIROS}\nRUN echo {name} > /boot/vmlinuz\n");
-        let mut image = pushed_image(&format!("{namespace}/{name}"), &dockerfile);
-        image["storageVolume"] = json!("scratch");
-        let items = json!([{"key": "overlay", "path": "etc/overlay"}]);
-        let spec = json!({
-            "image": image,
-            "artifacts": {
-                "iso": true, "netboot": true, "cloudImage": true, "rootfsVolume": "scratch",
-                "bundles": ["docker"], "overlayRootfsVolume": "overlay",
-                "kairosRelease": format!("team-{name}"), "cloudConfigRef": {"name": name},
-            },
-            "volumes": [
-                scratch_volume(fixture, "shared-scratch"),
-                {"name": "overlay", "secret": {"secretName": name, "items": items}},
-            ],
-        });
-        fixture.create(name, spec).await;
-    }
-    for name in ["a", "b"] {
-        let status = fixture.end_ready(name).await;
-        assert_pushed(
-            cluster,
-            &status,
-            &format!("{PUSHED}/edge/{namespace}/{name}"),
-            "v1",
-        )
-        .await;
-        let log = fixture.log(name, "build-image").await;
-        assert_eq!(
-            log.contains("using vfs"),
-            fixture.driver == Driver::Vfs,
-            "{log}"
-        );
-    }
-    let script = COMPARE.replace("PUSHED", &format!("{PUSHED}/edge/{namespace}"));
-    fixture.read_volumes("compare-outputs", &script).await;
+#[test]
+fn concurrent_builds_have_one_system_each() {
+    shared(FewBuilds, async |site| {
+        let cluster = &site.cluster;
+        site.with_both_drivers(async |fixture| {
+            let namespace = &fixture.namespace;
+            for name in ["a", "b"] {
+                let config = format!("#cloud-config\nhostname: cloud-config-of-{name}\n");
+                let entries = json!({"cloud-config.yaml": config, "overlay": name});
+                fixture.secret(name, "Opaque", entries).await;
+                let dockerfile = format!("FROM {KAIROS}\nRUN echo {name} > /boot/vmlinuz\n");
+                let mut image = pushed_image(&format!("{namespace}/{name}"), &dockerfile);
+                image["storageVolume"] = json!("scratch");
+                let items = json!([{"key": "overlay", "path": "etc/overlay"}]);
+                let spec = json!({
+                    "image": image,
+                    "artifacts": {
+                        "iso": true, "netboot": true, "cloudImage": true, "rootfsVolume": "scratch",
+                        "bundles": ["docker"], "overlayRootfsVolume": "overlay",
+                        "kairosRelease": format!("team-{name}"), "cloudConfigRef": {"name": name},
+                    },
+                    "volumes": [
+                        scratch_volume(fixture, "shared-scratch"),
+                        {"name": "overlay", "secret": {"secretName": name, "items": items}},
+                    ],
+                });
+                fixture.create(name, spec).await;
+            }
+            for name in ["a", "b"] {
+                let status = fixture.end_ready(name).await;
+                assert_pushed(
+                    cluster,
+                    &status,
+                    &format!("{PUSHED}/edge/{namespace}/{name}"),
+                    "v1",
+                )
+                .await;
+                let log = fixture.log(name, "build-image").await;
+                assert_eq!(
+                    log.contains("using vfs"),
+                    fixture.driver == Driver::Vfs,
+                    "{log}"
+                );
+            }
+            let script = COMPARE.replace("PUSHED", &format!("{PUSHED}/edge/{namespace}"));
+            fixture.read_volumes("compare-outputs", &script).await;
 
-    let pushed = fixture.end_ready("a").await.image;
-    let edit = json!({"artifacts": {"netboot": false, "cloudImage": false}});
-    assert_eq!(fixture.edit("a", edit).await.image, pushed);
+            let pushed = fixture.end_ready("a").await.image;
+            let edit = json!({"artifacts": {"netboot": false, "cloudImage": false}});
+            assert_eq!(fixture.edit("a", edit).await.image, pushed);
+        })
+        .await;
+    });
 }
 
 /// Follows one OSArtifact through a refused push, a moved base image and a wrong bundle.
-pub(crate) async fn only_current_image_is_reused_or_tagged(
-    cluster: &Cluster,
-    fixture: &Fixture,
-    nodes: &RealNodes,
-) {
-    let name = "moving";
-    let namespace = &fixture.namespace;
-    let base = in_registry(&format!("{namespace}/base:stable"));
-    let move_base = |content: &str| {
-        let image = images::kairos(nodes).file("base", 0o644, content.as_bytes());
-        nodes.images().put(&base, image.unwrap()).unwrap();
-    };
-    move_base("first");
-    fixture.secret(name, "Opaque", json!({"key": TOKEN})).await;
-    let dockerfile = format!(
-        "ARG BASE={base}\nFROM $BASE\n\
-         RUN test $(ulimit -Hn) -lt 1048576\n\
-         RUN rm -r /boot && mkdir /boot\n\
-         RUN --mount=type=secret,id=token echo $(cat /run/secrets/token) is readable\n"
-    );
-    let mut image = pushed_image(&format!("{namespace}/{name}"), &dockerfile);
-    image["ociSpec"]["secrets"] = json!([{"id": "token", "name": name, "key": "key"}]);
-    image["buildImage"]["registry"] = json!(REGISTRY);
-    image["storageVolume"] = json!("scratch");
-    let spec = json!({
-        "image": image, "artifacts": {"osRelease": "one"},
-        "volumes": [scratch_volume(fixture, "own-scratch")],
-    });
-    fixture.create(name, spec).await;
-    let refused = fixture.end(name).await;
-    assert_fails_in(&refused, "push-image");
-    assert_eq!(refused.artifacts[0].file, "moving.tar");
-    let log = fixture.log(name, "build-image").await;
-    assert!(log.contains("[the value of token] is readable"), "{log}");
+#[test]
+fn only_current_image_is_reused_or_tagged() {
+    shared(FewBuilds, async |site| {
+        let cluster = &site.cluster;
+        let nodes = &site.nodes;
+        site.with_both_drivers(async |fixture| {
+            let name = "moving";
+            let namespace = &fixture.namespace;
+            let base = in_registry(&format!("{namespace}/base:stable"));
+            let move_base = |content: &str| {
+                let image = images::kairos(nodes).file("base", 0o644, content.as_bytes());
+                nodes.images().put(&base, image.unwrap()).unwrap();
+            };
+            move_base("first");
+            fixture.secret(name, "Opaque", json!({"key": TOKEN})).await;
+            let dockerfile = format!(
+                "ARG BASE={base}\nFROM $BASE\n\
+                 RUN test $(ulimit -Hn) -lt 1048576\n\
+                 RUN rm -r /boot && mkdir /boot\n\
+                 RUN --mount=type=secret,id=token echo $(cat /run/secrets/token) is readable\n"
+            );
+            let mut image = pushed_image(&format!("{namespace}/{name}"), &dockerfile);
+            image["ociSpec"]["secrets"] = json!([{"id": "token", "name": name, "key": "key"}]);
+            image["buildImage"]["registry"] = json!(REGISTRY);
+            image["storageVolume"] = json!("scratch");
+            let spec = json!({
+                "image": image, "artifacts": {"osRelease": "one"},
+                "volumes": [scratch_volume(fixture, "own-scratch")],
+            });
+            fixture.create(name, spec).await;
+            let refused = fixture.end(name).await;
+            assert_fails_in(&refused, "push-image");
+            assert_eq!(refused.artifacts[0].file, "moving.tar");
+            let log = fixture.log(name, "build-image").await;
+            assert!(log.contains("[the value of token] is readable"), "{log}");
 
-    let registry = json!({"buildImage": {"registry": PUSHED}});
-    let edit = json!({"image": registry, "artifacts": {"osRelease": "two"}});
-    assert!(is_reused(&fixture.edit(name, edit).await));
+            let registry = json!({"buildImage": {"registry": PUSHED}});
+            let edit = json!({"image": registry, "artifacts": {"osRelease": "two"}});
+            assert!(is_reused(&fixture.edit(name, edit).await));
 
-    move_base("second");
-    let edit = json!({"image": {"buildImage": {"tag": "v2"}}, "artifacts": null});
-    assert!(!is_reused(&fixture.edit(name, edit).await));
+            move_base("second");
+            let edit = json!({"image": {"buildImage": {"tag": "v2"}}, "artifacts": null});
+            assert!(!is_reused(&fixture.edit(name, edit).await));
 
-    let bundles = json!({"bundles": ["docker:no-such-tag"]});
-    let edit = json!({"image": {"buildImage": {"tag": "v3"}}, "artifacts": bundles});
-    let failed = fixture.edit(name, edit).await;
-    assert_fails_in(&failed, "unpack-bundles");
-    assert_eq!(failed.steps.len(), 2, "{failed:#?}");
-    assert!(failed.message.unwrap().contains("no-such-tag"));
-    let tags = format!("http://{PUSHED}/v2/edge/{namespace}/{name}/tags/list");
-    let tags: Value = serde_json::from_slice(&cluster.get(&tags).await.unwrap()).unwrap();
-    assert_eq!(tags["tags"], json!(["v1", "v2"]));
+            let bundles = json!({"bundles": ["docker:no-such-tag"]});
+            let edit = json!({"image": {"buildImage": {"tag": "v3"}}, "artifacts": bundles});
+            let failed = fixture.edit(name, edit).await;
+            assert_fails_in(&failed, "unpack-bundles");
+            assert_eq!(failed.steps.len(), 2, "{failed:#?}");
+            assert!(failed.message.unwrap().contains("no-such-tag"));
+            let tags = format!("http://{PUSHED}/v2/edge/{namespace}/{name}/tags/list");
+            let tags: Value = serde_json::from_slice(&cluster.get(&tags).await.unwrap()).unwrap();
+            assert_eq!(tags["tags"], json!(["v1", "v2"]));
 
-    let script = format!(
-        r#"
+            let script = format!(
+                r#"
 for tag in v1 v2; do
   auroraboot unpack --allow-insecure-registries oci:{PUSHED}/edge/{namespace}/{name}:$tag /tmp/$tag
 done
@@ -168,45 +176,54 @@ test -z "$(grep -rl {TOKEN} /tmp/v1 /volumes/moving-artifacts)"
 grep -a boot/.wh.initrd -o /volumes/moving-artifacts/moving.tar
 test -z "$(ls -A /volumes/own-scratch)"
 "#
-    );
-    fixture.read_volumes("read-tags", &script).await;
+            );
+            fixture.read_volumes("read-tags", &script).await;
+        })
+        .await;
+    });
 }
 
-pub(crate) async fn deleted_build_cleans_scratch_volume(fixture: &Fixture) {
-    let name = "deleted";
-    let dockerfile = format!("FROM {KAIROS}\nRUN echo $((6 * 7)) && sleep 600\n");
-    let spec = json!({
-        "image": {"ociSpec": {"inline": dockerfile}, "storageVolume": "scratch"},
-        "volumes": [scratch_volume(fixture, "deleted-scratch")],
+#[test]
+fn deleted_build_cleans_scratch_volume() {
+    shared(FewBuilds, async |site| {
+        site.with_both_drivers(async |fixture| {
+            let name = "deleted";
+            let dockerfile = format!("FROM {KAIROS}\nRUN echo $((6 * 7)) && sleep 600\n");
+            let spec = json!({
+                "image": {"ociSpec": {"inline": dockerfile}, "storageVolume": "scratch"},
+                "volumes": [scratch_volume(fixture, "deleted-scratch")],
+            });
+            fixture.create(name, spec).await;
+            let pods = fixture.pods();
+            let params = LogParams {
+                container: Some("build-image".to_owned()),
+                ..LogParams::default()
+            };
+            let pod = eventually("the instruction runs", async || {
+                let pod = fixture
+                    .artifacts()
+                    .get(name)
+                    .await
+                    .unwrap()
+                    .status?
+                    .builder_pod?;
+                let log = pods.logs(&pod, &params).await.ok()?;
+                log.contains("\n42\n").then_some(pod)
+            })
+            .await;
+            let running = pods.get(&pod).await.unwrap().status.unwrap();
+            let sidecar = &running.init_container_statuses.unwrap()[1];
+            assert_eq!((&*sidecar.name, sidecar.ready), ("kairos-clean-up", true));
+            objects::delete(&fixture.artifacts(), name).await;
+            eventually("the Pod is gone", async || {
+                pods.get_opt(&pod).await.unwrap().is_none().then_some(())
+            })
+            .await;
+            let script = r#"cd /volumes/deleted-scratch; test -z "$(ls -A)""#;
+            fixture.read_volumes("read-scratch", script).await;
+        })
+        .await;
     });
-    fixture.create(name, spec).await;
-    let pods = fixture.pods();
-    let params = LogParams {
-        container: Some("build-image".to_owned()),
-        ..LogParams::default()
-    };
-    let pod = eventually("the instruction runs", async || {
-        let pod = fixture
-            .artifacts()
-            .get(name)
-            .await
-            .unwrap()
-            .status?
-            .builder_pod?;
-        let log = pods.logs(&pod, &params).await.ok()?;
-        log.contains("\n42\n").then_some(pod)
-    })
-    .await;
-    let running = pods.get(&pod).await.unwrap().status.unwrap();
-    let sidecar = &running.init_container_statuses.unwrap()[1];
-    assert_eq!((&*sidecar.name, sidecar.ready), ("kairos-clean-up", true));
-    objects::delete(&fixture.artifacts(), name).await;
-    eventually("the Pod is gone", async || {
-        pods.get_opt(&pod).await.unwrap().is_none().then_some(())
-    })
-    .await;
-    let script = r#"cd /volumes/deleted-scratch; test -z "$(ls -A)""#;
-    fixture.read_volumes("read-scratch", script).await;
 }
 
 fn assert_fails_in(status: &OSArtifactStatus, step: &str) {

@@ -18,6 +18,8 @@ use tokio::time::timeout;
 
 use super::fixture::{Fixture, sha256};
 use super::images::{KAIROS, in_registry};
+use super::site::Load::FewBuilds;
+use super::site::shared;
 
 /// Returns the plugin with these arguments. `download` needs kubectl in `PATH`.
 fn plugin(cluster: &Cluster, arguments: &str) -> Command {
@@ -50,34 +52,39 @@ async fn download_pods(fixture: &Fixture) -> usize {
         .count()
 }
 
-pub(crate) async fn plugin_follows_build_and_downloads(cluster: &Cluster, fixture: &Fixture) {
-    fixture
-        .create("fetched", json!({"imageName": KAIROS, "iso": true}))
-        .await;
-    let (watched, logs) = tokio::join!(
-        run(cluster, "status fetched --watch", 0),
-        run(cluster, "logs fetched --follow", 0)
-    );
-    for expected in ["osartifact/fetched: Building", "osartifact/fetched: Ready"] {
-        assert!(watched.contains(expected), "{watched}");
-    }
-    assert!(
-        logs.lines().any(|line| line.starts_with("build-iso: ")),
-        "{logs}"
-    );
+#[test]
+fn plugin_follows_build_and_downloads() {
+    shared(FewBuilds, async |site| {
+        let cluster = &site.cluster;
+        let fixture = &site.fixture;
+        fixture
+            .create("fetched", json!({"imageName": KAIROS, "iso": true}))
+            .await;
+        let (watched, logs) = tokio::join!(
+            run(cluster, "status fetched --watch", 0),
+            run(cluster, "logs fetched --follow", 0)
+        );
+        for expected in ["osartifact/fetched: Building", "osartifact/fetched: Ready"] {
+            assert!(watched.contains(expected), "{watched}");
+        }
+        assert!(
+            logs.lines().any(|line| line.starts_with("build-iso: ")),
+            "{logs}"
+        );
 
-    let directory = tempfile::tempdir().unwrap();
-    let download = format!("download fetched -d {}", directory.path().display());
-    run(cluster, &format!("{download} fetched.iso"), 0).await;
-    assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);
-    let rest = run(cluster, &download, 0).await;
-    assert!(rest.contains("fetched.iso: already downloaded"), "{rest}");
-    for file in fixture.end_ready("fetched").await.artifacts {
-        let content = fs::read(directory.path().join(&file.file)).unwrap();
-        assert_eq!(sha256(&content), file.sha256, "{}", file.file);
-    }
-    assert_eq!(download_pods(fixture).await, 0);
-    interrupted_download_leaves_no_pod(cluster, fixture, &directory.path().join("other")).await;
+        let directory = tempfile::tempdir().unwrap();
+        let download = format!("download fetched -d {}", directory.path().display());
+        run(cluster, &format!("{download} fetched.iso"), 0).await;
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);
+        let rest = run(cluster, &download, 0).await;
+        assert!(rest.contains("fetched.iso: already downloaded"), "{rest}");
+        for file in fixture.end_ready("fetched").await.artifacts {
+            let content = fs::read(directory.path().join(&file.file)).unwrap();
+            assert_eq!(sha256(&content), file.sha256, "{}", file.file);
+        }
+        assert_eq!(download_pods(fixture).await, 0);
+        interrupted_download_leaves_no_pod(cluster, fixture, &directory.path().join("other")).await;
+    });
 }
 
 async fn interrupted_download_leaves_no_pod(
@@ -104,21 +111,26 @@ async fn interrupted_download_leaves_no_pod(
     assert_eq!(download_pods(fixture).await, 0);
 }
 
-pub(crate) async fn plugin_reports_failed_build(cluster: &Cluster, fixture: &Fixture) {
-    fixture
-        .create(
-            "unfetched",
-            json!({"imageName": in_registry(KAIROS), "iso": true}),
-        )
-        .await;
-    for arguments in [
-        "status unfetched --watch",
-        "status unfetched",
-        "logs unfetched",
-    ] {
-        let output = run(cluster, arguments, 1).await;
-        assert!(output.contains("HTTP response to HTTPS client"), "{output}");
-    }
-    let download = run(cluster, "download unfetched", 1).await;
-    assert!(download.contains("has no files"), "{download}");
+#[test]
+fn plugin_reports_failed_build() {
+    shared(FewBuilds, async |site| {
+        let cluster = &site.cluster;
+        let fixture = &site.fixture;
+        fixture
+            .create(
+                "unfetched",
+                json!({"imageName": in_registry(KAIROS), "iso": true}),
+            )
+            .await;
+        for arguments in [
+            "status unfetched --watch",
+            "status unfetched",
+            "logs unfetched",
+        ] {
+            let output = run(cluster, arguments, 1).await;
+            assert!(output.contains("HTTP response to HTTPS client"), "{output}");
+        }
+        let download = run(cluster, "download unfetched", 1).await;
+        assert!(download.contains("has no files"), "{download}");
+    });
 }

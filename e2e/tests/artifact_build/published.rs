@@ -2,13 +2,14 @@
 //! instructions check what Docker would have built.
 
 use api_types::osartifact::{ArtifactPhase, OSArtifactStatus};
-use e2e::nodes::RealNodes;
 use futures::future::FutureExt as _;
 use serde_json::{Value, json};
 
 use super::fixture::{Fixture, run_all};
 use super::images::{KAIROS, KAIROS_INIT, in_registry};
 use super::outputs::is_reused;
+use super::site::Load::FewBuilds;
+use super::site::shared;
 
 /// wyvernzora/k2: a stage for the builder's platform, images without a registry, and arguments
 /// without a default.
@@ -71,57 +72,62 @@ ARG VERSION=0.1.0
 RUN @MOUNT /convert --version $VERSION
 ";
 
-pub(crate) async fn published_dockerfiles_build_as_in_docker(fixture: &Fixture, nodes: &RealNodes) {
-    let [_, digest] = ["compiler:1", "ubuntu:pinned"].map(|name| {
-        let name = in_registry(&format!("docker.io/library/{name}"));
-        nodes.images().put(&name, nodes.busybox().unwrap()).unwrap()
+#[test]
+fn published_dockerfiles_build_as_in_docker() {
+    shared(FewBuilds, async |site| {
+        let fixture = &site.fixture;
+        let nodes = &site.nodes;
+        let [_, digest] = ["compiler:1", "ubuntu:pinned"].map(|name| {
+            let name = in_registry(&format!("docker.io/library/{name}"));
+            nodes.images().put(&name, nodes.busybox().unwrap()).unwrap()
+        });
+        let files =
+            json!({"check": "grep hello /etc/site && test -f /opt/application", "site": "hello"});
+        fixture.secret("published", "Opaque", files).await;
+        let cross_compiled = async {
+            let name = "cross-compiled";
+            let failed = build(fixture, name, CROSS_COMPILED, json!({})).await;
+            assert_eq!(failed.phase, Some(ArtifactPhase::Error), "{failed:#?}");
+            assert!(
+                warnings(&failed).contains("no value: VERSION."),
+                "{failed:#?}"
+            );
+            let arguments = json!({"VERSION": "v2.1.0", "PARTS": "a,b $$ $(TMPDIR)"});
+            let edit = json!({"image": {"ociSpec": {"buildArgs": arguments}}});
+            assert_clean(&fixture.edit(name, edit).await);
+        };
+        let appliance =
+            async { assert_clean(&build(fixture, "appliance", APPLIANCE, json!({})).await) };
+        let variants = async {
+            assert_clean(&build(fixture, "variants", VARIANTS, json!({"VARIANT": "small"})).await);
+        };
+        let provider = async {
+            let arguments = json!({"BASE": KAIROS, "FAMILY": "debian", "CERTIFCATE": "a"});
+            let built = build(fixture, "provider", PROVIDER, arguments).await;
+            let reused = fixture
+                .edit("provider", json!({"artifacts": {"osRelease": "a"}}))
+                .await;
+            assert!(is_reused(&reused));
+            for text in [warnings(&built), warnings(&reused)] {
+                assert!(text.contains("no value: CERTIFICATE."), "{text}");
+                assert!(text.contains("buildArgs: CERTIFCATE."), "{text}");
+            }
+        };
+        let pinned = async {
+            let dockerfile = PINNED.replace("@DIGEST", &digest);
+            assert_clean(&build(fixture, "pinned", &dockerfile, json!({})).await);
+            let edit = json!({"artifacts": {"osRelease": "a"}});
+            assert!(is_reused(&fixture.edit("pinned", edit).await));
+        };
+        let builds = vec![
+            cross_compiled.boxed_local(),
+            appliance.boxed_local(),
+            variants.boxed_local(),
+            provider.boxed_local(),
+            pinned.boxed_local(),
+        ];
+        run_all(builds, 3).await;
     });
-    let files =
-        json!({"check": "grep hello /etc/site && test -f /opt/application", "site": "hello"});
-    fixture.secret("published", "Opaque", files).await;
-    let cross_compiled = async {
-        let name = "cross-compiled";
-        let failed = build(fixture, name, CROSS_COMPILED, json!({})).await;
-        assert_eq!(failed.phase, Some(ArtifactPhase::Error), "{failed:#?}");
-        assert!(
-            warnings(&failed).contains("no value: VERSION."),
-            "{failed:#?}"
-        );
-        let arguments = json!({"VERSION": "v2.1.0", "PARTS": "a,b $$ $(TMPDIR)"});
-        let edit = json!({"image": {"ociSpec": {"buildArgs": arguments}}});
-        assert_clean(&fixture.edit(name, edit).await);
-    };
-    let appliance =
-        async { assert_clean(&build(fixture, "appliance", APPLIANCE, json!({})).await) };
-    let variants = async {
-        assert_clean(&build(fixture, "variants", VARIANTS, json!({"VARIANT": "small"})).await);
-    };
-    let provider = async {
-        let arguments = json!({"BASE": KAIROS, "FAMILY": "debian", "CERTIFCATE": "a"});
-        let built = build(fixture, "provider", PROVIDER, arguments).await;
-        let reused = fixture
-            .edit("provider", json!({"artifacts": {"osRelease": "a"}}))
-            .await;
-        assert!(is_reused(&reused));
-        for text in [warnings(&built), warnings(&reused)] {
-            assert!(text.contains("no value: CERTIFICATE."), "{text}");
-            assert!(text.contains("buildArgs: CERTIFCATE."), "{text}");
-        }
-    };
-    let pinned = async {
-        let dockerfile = PINNED.replace("@DIGEST", &digest);
-        assert_clean(&build(fixture, "pinned", &dockerfile, json!({})).await);
-        let edit = json!({"artifacts": {"osRelease": "a"}});
-        assert!(is_reused(&fixture.edit("pinned", edit).await));
-    };
-    let builds = vec![
-        cross_compiled.boxed_local(),
-        appliance.boxed_local(),
-        variants.boxed_local(),
-        provider.boxed_local(),
-        pinned.boxed_local(),
-    ];
-    run_all(builds, 3).await;
 }
 
 /// Builds only the image. A Dockerfile that uses `check.sh` gets the build context.

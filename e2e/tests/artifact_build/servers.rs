@@ -12,6 +12,8 @@ use serde_json::json;
 
 use super::fixture::{Fixture, sha256};
 use super::serving::WEB;
+use super::site::Load::FewBuilds;
+use super::site::shared;
 
 /// Address of the registry that receives images. `registry.example` adds TLS and the login.
 pub(crate) const PUSHED: &str = "10.99.0.1:5001";
@@ -132,35 +134,37 @@ pub(crate) async fn assert_pushed(
 }
 
 /// Only the build's own volume has the registry's CA certificate.
-pub(crate) async fn push_uses_login_and_tls(
-    cluster: &Cluster,
-    fixture: &Fixture,
-    certificate: &str,
-) {
-    let host = "registry.example:5443";
-    let dockerfile = "FROM docker.io/library/debian:13\nRUN echo pushed > /etc/pushed\n";
-    fixture
-        .secret("push", "Opaque", json!({"ociSpec": dockerfile}))
-        .await;
-    fixture
-        .secret("push-ca", "Opaque", json!({"ca.crt": certificate}))
-        .await;
-    let logins = json!({"auths": {host: {"auth": LOGIN}}}).to_string();
-    let type_ = "kubernetes.io/dockerconfigjson";
-    fixture
-        .secret("push-login", type_, json!({".dockerconfigjson": logins}))
-        .await;
-    let spec = json!({
-        "volumes": [{"name": "ca", "secret": {"secretName": "push-ca"}}],
-        "image": {
-            "ociSpec": {"ref": {"name": "push"}},
-            "buildImage": {"registry": host, "repository": "edge/tls", "tag": "v1"},
-            "push": true,
-            "imageCredentialsSecretRef": {"name": "push-login"},
-            "caCertificatesVolume": "ca",
-        },
+#[test]
+fn push_uses_login_and_tls() {
+    shared(FewBuilds, async |site| {
+        let cluster = &site.cluster;
+        let fixture = &site.fixture;
+        let certificate = site.start_servers().await;
+        let host = "registry.example:5443";
+        let dockerfile = "FROM docker.io/library/debian:13\nRUN echo pushed > /etc/pushed\n";
+        fixture
+            .secret("push", "Opaque", json!({"ociSpec": dockerfile}))
+            .await;
+        fixture
+            .secret("push-ca", "Opaque", json!({"ca.crt": certificate}))
+            .await;
+        let logins = json!({"auths": {host: {"auth": LOGIN}}}).to_string();
+        let type_ = "kubernetes.io/dockerconfigjson";
+        fixture
+            .secret("push-login", type_, json!({".dockerconfigjson": logins}))
+            .await;
+        let spec = json!({
+            "volumes": [{"name": "ca", "secret": {"secretName": "push-ca"}}],
+            "image": {
+                "ociSpec": {"ref": {"name": "push"}},
+                "buildImage": {"registry": host, "repository": "edge/tls", "tag": "v1"},
+                "push": true,
+                "imageCredentialsSecretRef": {"name": "push-login"},
+                "caCertificatesVolume": "ca",
+            },
+        });
+        fixture.create("push", spec).await;
+        let status = fixture.end_ready("push").await;
+        assert_pushed(cluster, &status, &format!("{host}/edge/tls"), "v1").await;
     });
-    fixture.create("push", spec).await;
-    let status = fixture.end_ready("push").await;
-    assert_pushed(cluster, &status, &format!("{host}/edge/tls"), "v1").await;
 }

@@ -15,6 +15,8 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
 use super::fixture::{Fixture, sha256};
+use super::site::Load::FewBuilds;
+use super::site::shared;
 
 const NAME: &str = "kairos-operator-nginx";
 /// The Service for machines outside of the cluster.
@@ -41,13 +43,19 @@ struct Server<'a> {
 }
 
 /// Installs the file server from `deploy/nginx` and tests it.
-pub(crate) async fn files_are_served(cluster: &Cluster, fixture: &Fixture, node: &Node) {
-    let server = install(cluster, fixture, node).await;
-    downloads_match_uploads(&server).await;
-    outside_uploads_are_rejected(&server).await;
-    interrupted_upload_leaves_no_partial_file(&server).await;
-    copy_role_suffices_and_hides_secrets(&server).await;
-    root_owned_volume_is_explained(&server).await;
+#[test]
+fn files_are_served() {
+    shared(FewBuilds, async |site| {
+        let cluster = &site.cluster;
+        let fixture = &site.fixture;
+        let node = site.node();
+        let server = install(cluster, fixture, node).await;
+        downloads_match_uploads(&server).await;
+        outside_uploads_are_rejected(&server).await;
+        interrupted_upload_leaves_no_partial_file(&server).await;
+        copy_role_suffices_and_hides_secrets(&server).await;
+        root_owned_volume_is_explained(&server).await;
+    });
 }
 
 /// The kubelet does not apply `fsGroup` to a `hostPath` volume.

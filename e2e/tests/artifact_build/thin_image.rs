@@ -3,9 +3,10 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::Fixture;
 use super::outputs::is_reused;
 use super::servers::PUSHED;
+use super::site::Load::FewBuilds;
+use super::site::shared;
 
 const BASE: &str = "
 buildOptions:
@@ -33,28 +34,32 @@ fn spec(image: &str) -> Value {
     json!({"image": image})
 }
 
-pub(crate) async fn thin_image_edit_skips_conversion(fixture: &Fixture) {
-    let name = "node-image";
-    for (name, image) in [("base-image", BASE), (name, THIN)] {
-        fixture.create(name, spec(image)).await;
-        assert_eq!(fixture.end_ready(name).await.warnings, []);
-    }
-    let edited = fixture
-        .edit(name, spec(&THIN.replace("smartmontools", "nvme-cli")))
-        .await;
-    assert!(!is_reused(&edited));
-    let steps: Vec<&str> = edited.steps.iter().map(|step| &*step.name).collect();
-    assert_eq!(steps, ["prepare", "build-image", "collect", "push-image"]);
-    let log = fixture.log(name, "build-image").await;
-    assert!(
-        log.contains("nvme-cli") && !log.contains("kairos-init"),
-        "{log}"
-    );
+#[test]
+fn thin_image_edit_skips_conversion() {
+    shared(FewBuilds, async |site| {
+        let fixture = &site.fixture;
+        let name = "node-image";
+        for (name, image) in [("base-image", BASE), (name, THIN)] {
+            fixture.create(name, spec(image)).await;
+            assert_eq!(fixture.end_ready(name).await.warnings, []);
+        }
+        let edited = fixture
+            .edit(name, spec(&THIN.replace("smartmontools", "nvme-cli")))
+            .await;
+        assert!(!is_reused(&edited));
+        let steps: Vec<&str> = edited.steps.iter().map(|step| &*step.name).collect();
+        assert_eq!(steps, ["prepare", "build-image", "collect", "push-image"]);
+        let log = fixture.log(name, "build-image").await;
+        assert!(
+            log.contains("nvme-cli") && !log.contains("kairos-init"),
+            "{log}"
+        );
 
-    let with_iso = fixture
-        .edit(name, json!({"artifacts": {"iso": true}}))
-        .await;
-    assert_eq!(with_iso.image, edited.image, "{with_iso:#?}");
-    let log = fixture.log(name, "convert-image").await;
-    assert!(log.contains("already a Kairos image"), "{log}");
+        let with_iso = fixture
+            .edit(name, json!({"artifacts": {"iso": true}}))
+            .await;
+        assert_eq!(with_iso.image, edited.image, "{with_iso:#?}");
+        let log = fixture.log(name, "convert-image").await;
+        assert!(log.contains("already a Kairos image"), "{log}");
+    });
 }

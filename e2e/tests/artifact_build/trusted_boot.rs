@@ -12,10 +12,11 @@ use e2e::nodes::RealNodes;
 use e2e::operator;
 use serde_json::{Value, json};
 
-use super::fixture::Fixture;
 use super::images::in_registry;
 use super::outputs::{TOKEN, pushed_image};
 use super::servers::PUSHED;
+use super::site::Load::FewBuilds;
+use super::site::shared;
 
 const BASE: &str = "edge/trusted:v2";
 /// The release file in the UKI `v2`.
@@ -61,38 +62,45 @@ fn base(nodes: &RealNodes) -> Image {
     })
 }
 
-pub(crate) async fn signed_system_passes_preflight(fixture: &Fixture, nodes: &RealNodes) {
-    nodes.images().put(&in_registry(BASE), base(nodes)).unwrap();
-    let keys = json!({
-        "PK.auth": "a", "KEK.auth": "a", "db.auth": "a", "db.pem": "a",
-        "db.key": TOKEN, "tpm2-pcr-private.pem": TOKEN,
-    });
-    fixture.secret("keys", "Opaque", keys).await;
-    let spec = json!({
-        "image": pushed_image("signed", &format!("FROM {}\n", in_registry(BASE))),
-        "artifacts": {"uki": {"iso": true, "keysVolume": "keys"}},
-        "volumes": [{"name": "keys", "secret": {"secretName": "keys"}}],
-    });
-    fixture.create("signed", spec).await;
-    let pushed = fixture.end_ready("signed").await.image.unwrap();
-    let script = format!(
-        r#"
+#[test]
+fn signed_system_passes_preflight() {
+    shared(FewBuilds, async |site| {
+        let nodes = &site.nodes;
+        site.with_both_drivers(async |fixture| {
+            nodes.images().put(&in_registry(BASE), base(nodes)).unwrap();
+            let keys = json!({
+                "PK.auth": "a", "KEK.auth": "a", "db.auth": "a", "db.pem": "a",
+                "db.key": TOKEN, "tpm2-pcr-private.pem": TOKEN,
+            });
+            fixture.secret("keys", "Opaque", keys).await;
+            let spec = json!({
+                "image": pushed_image("signed", &format!("FROM {}\n", in_registry(BASE))),
+                "artifacts": {"uki": {"iso": true, "keysVolume": "keys"}},
+                "volumes": [{"name": "keys", "secret": {"secretName": "keys"}}],
+            });
+            fixture.create("signed", spec).await;
+            let pushed = fixture.end_ready("signed").await.image.unwrap();
+            let script = format!(
+                r#"
 auroraboot unpack --allow-insecure-registries oci:{PUSHED}/edge/signed:v1 /tmp/pushed
 xorriso -osirrox on -indev /volumes/signed-artifacts/signed-uki.iso -extract / /tmp/iso
 diff -r /tmp/iso /tmp/pushed/trusted-boot
 cmp /tmp/pushed/boot/vmlinuz /tmp/pushed/trusted-boot/EFI/kairos/norole.efi
 test -z "$(grep -rl {TOKEN} /tmp/pushed)"
 "#
-    );
-    fixture.read_volumes("read-signed", &script).await;
+            );
+            fixture.read_volumes("read-signed", &script).await;
 
-    let agent = operator::agent_image(nodes).unwrap();
-    let log = fixture.run("preflight", preflight(agent, &pushed)).await;
-    println!("the preflight of {pushed}:\n{log}");
-    let (of_image, without_files) = log.split_once("exit 0\n").unwrap_or_default();
-    assert!(of_image.contains("check signed files: passed"), "{log}");
-    assert!(of_image.contains("check kernel arguments: passed"), "{log}");
-    assert!(without_files.contains("NoSignedFiles; "), "{log}");
+            let agent = operator::agent_image(nodes).unwrap();
+            let log = fixture.run("preflight", preflight(agent, &pushed)).await;
+            println!("the preflight of {pushed}:\n{log}");
+            let (of_image, without_files) = log.split_once("exit 0\n").unwrap_or_default();
+            assert!(of_image.contains("check signed files: passed"), "{log}");
+            assert!(of_image.contains("check kernel arguments: passed"), "{log}");
+            assert!(without_files.contains("NoSignedFiles; "), "{log}");
+        })
+        .await;
+    });
 }
 
 /// Returns a Pod that runs the preflight of an upgrade in this image, and then again without the

@@ -9,6 +9,8 @@ use kube::api::ListParams;
 use serde_json::{Value, json};
 
 use super::fixture::{Fixture, run_all, sha256};
+use super::site::Load::FewBuilds;
+use super::site::shared;
 
 /// Address of the server, for exporters too.
 const ADDRESS: &str = "10.99.0.1:8099";
@@ -32,53 +34,55 @@ struct WebUi<'a> {
     fixture: &'a Fixture,
 }
 
-pub(crate) async fn web_ui_can_build_receive_files_and_cancel(
-    cluster: &Cluster,
-    fixture: &Fixture,
-) {
-    let found = tokio::task::spawn_blocking(|| assets::kairos_binary("auroraboot"));
-    let Some(binary) = found.await.unwrap().unwrap() else {
-        println!("the web UI is not tested: supply auroraboot with --kairos-tools");
-        return;
-    };
-    let role = EXAMPLE
-        .split("---\n")
-        .find(|manifest| manifest.contains("\nkind: Role\n"))
-        .unwrap();
-    for objects in [role, ACCOUNT] {
-        cluster.apply_yaml(objects).await.unwrap();
-    }
-    let kubeconfig = cluster
-        .service_account_kubeconfig_via(cluster.inner_url(), &fixture.namespace, "web-ui")
-        .await
-        .unwrap();
-    let argv = [
-        binary.display().to_string(),
-        "web".to_owned(),
-        "--builder=operator".to_owned(),
-        format!("--kubeconfig={}", kubeconfig.display()),
-        format!("--listen={ADDRESS}"),
-        format!("--url=http://{ADDRESS}"),
-        format!("--admin-password={PASSWORD}"),
-        format!(
-            "--data-dir={}",
-            cluster.directory().join("web-ui").display()
-        ),
-    ];
-    let network = cluster.network_namespace().unwrap();
-    let process = Process::new("web-ui", argv, "").network_namespace(network);
-    cluster.spawn(process).unwrap();
-    let server = WebUi { cluster, fixture };
-    eventually("the web UI answers", async || {
-        server.request("", &[]).await.ok()
-    })
-    .await;
-    let builds = vec![
-        server.follows_build_and_receives_files().boxed_local(),
-        server.cancels_build().boxed_local(),
-        server.missing_keys_are_explained().boxed_local(),
-    ];
-    run_all(builds, 3).await;
+#[test]
+fn web_ui_can_build_receive_files_and_cancel() {
+    shared(FewBuilds, async |site| {
+        let cluster = &site.cluster;
+        let fixture = &site.fixture;
+        let found = tokio::task::spawn_blocking(|| assets::kairos_binary("auroraboot"));
+        let Some(binary) = found.await.unwrap().unwrap() else {
+            println!("the web UI is not tested: supply auroraboot with --kairos-tools");
+            return;
+        };
+        let role = EXAMPLE
+            .split("---\n")
+            .find(|manifest| manifest.contains("\nkind: Role\n"))
+            .unwrap();
+        for objects in [role, ACCOUNT] {
+            cluster.apply_yaml(objects).await.unwrap();
+        }
+        let kubeconfig = cluster
+            .service_account_kubeconfig_via(cluster.inner_url(), &fixture.namespace, "web-ui")
+            .await
+            .unwrap();
+        let argv = [
+            binary.display().to_string(),
+            "web".to_owned(),
+            "--builder=operator".to_owned(),
+            format!("--kubeconfig={}", kubeconfig.display()),
+            format!("--listen={ADDRESS}"),
+            format!("--url=http://{ADDRESS}"),
+            format!("--admin-password={PASSWORD}"),
+            format!(
+                "--data-dir={}",
+                cluster.directory().join("web-ui").display()
+            ),
+        ];
+        let network = cluster.network_namespace().unwrap();
+        let process = Process::new("web-ui", argv, "").network_namespace(network);
+        cluster.spawn(process).unwrap();
+        let server = WebUi { cluster, fixture };
+        eventually("the web UI answers", async || {
+            server.request("", &[]).await.ok()
+        })
+        .await;
+        let builds = vec![
+            server.follows_build_and_receives_files().boxed_local(),
+            server.cancels_build().boxed_local(),
+            server.missing_keys_are_explained().boxed_local(),
+        ];
+        run_all(builds, 3).await;
+    });
 }
 
 impl WebUi<'_> {
