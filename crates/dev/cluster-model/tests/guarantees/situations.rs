@@ -70,6 +70,12 @@ mod watchdog {
         assert!(announced.is_some());
         assert!(message(&ending).contains("has fallen back"));
         assert!(!message(&ending).contains("annotate"));
+        assert!(
+            ending
+                .time_of(&["upgrade main", "falls back", "kairos retry"])
+                .is_some()
+        );
+        assert!(!message(&ending).contains("retry"));
         assert_eq!(reason(&ending), "NoNetwork");
     }
 
