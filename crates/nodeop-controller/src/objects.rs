@@ -111,7 +111,7 @@ pub fn job_name(node_op: &NodeOp, node: &str) -> String {
     let entry = status.and_then(|status| status.node_statuses.get(node));
     let uid = entry
         .filter(|entry| entry.joined_later)
-        .and_then(|entry| entry.node_uid.as_ref());
+        .and_then(|entry| entry.internal.node_uid.as_ref());
     match uid {
         Some(uid) => name_of(node_op, node, &format!("{node}/{uid}")),
         None => name_of(node_op, node, node),

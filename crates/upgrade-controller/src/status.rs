@@ -236,7 +236,7 @@ fn done_nodes<'a>(
 ) -> impl Iterator<Item = (&'a String, &'a NodeStatus)> {
     let excluded: BTreeSet<&String> = node_op.spec.exclude_nodes.iter().collect();
     entries.iter().filter(move |(name, entry)| {
-        let uid = entry.node_uid.as_ref();
+        let uid = entry.internal.node_uid.as_ref();
         excluded.contains(name) || uid.is_some_and(|uid| excluded.contains(uid))
     })
 }

@@ -93,7 +93,7 @@ async fn nodes_reboot_one_at_a_time() {
     world.node_op("op", spec).await;
     for (index, node) in nodes.iter().enumerate() {
         let entry = world.step("op", node, NodeStep::Rebooting).await;
-        assert_eq!(entry.boot_id, Some(world.boot_id(node).await));
+        assert_eq!(entry.internal.boot_id, Some(world.boot_id(node).await));
         let status = world.status("op").await;
         // The next node may already pull its images, which does not count.
         assert_eq!(

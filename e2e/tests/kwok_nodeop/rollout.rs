@@ -299,7 +299,7 @@ fn count_in_progress(status: &NodeOpStatus) -> (usize, usize) {
     // The soak starts when the node is uncordoned, one status after the step has changed.
     let soaking = in_progress
         .clone()
-        .filter(|entry| entry.step == Some(NodeStep::Soaking) && entry.soak.is_some())
+        .filter(|entry| entry.step == Some(NodeStep::Soaking) && entry.internal.soak.is_some())
         .count();
     (in_progress.count(), soaking)
 }

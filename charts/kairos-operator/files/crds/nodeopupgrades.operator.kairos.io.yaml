@@ -46,7 +46,7 @@ spec:
      type: integer
     - 
      description: Failed nodes that are back on their previous image
-     jsonPath: .status.rollback.rolledBack
+     jsonPath: .status.rolledBack
      name: Rolled-Back
      type: string
     - 
@@ -667,7 +667,7 @@ spec:
          description: The NodeOp that carries out the upgrade, in the same namespace.
          type: string
         nodeStatuses:
-         description: "The state of each node, keyed by node name. Each entry has:\n\nbootID: Unstable. The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.\n\nclaimTime: Unstable. Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\nfailure: Unstable. The part of the message of a failed upgrade that says what has happened. The rest of the message changes when the node falls back or is rolled back.\n\nfallback: The automatic fallback of a node that has failed in an upgrade. Only set if the rollback watchdog was still waiting for the verification of the new image.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\njoinedLater: True if the Node was created after the operation had started.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nnodeUID: Unstable. The UID of the Node when it started, used to detect that another machine has taken its name.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\npreflight: Unstable. The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootNotAfter: Unstable. Time after which the reboot Pod neither requests nor forces a reboot.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nrecheck: Unstable. Why the node is verified without running the command. Other nodes wait for its result.\n\nreplacements: Unstable. The wait for the replacements of evicted Pods, before the command.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nsoak: Unstable. The period for which the node has been continuously Ready, for minReadySeconds.\n\nstall: Unstable. Set while the cordoned node waits for an eviction or a Pod to be allowed.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\ntimers: Unstable. Time that has counted against each timeout so far.\n\nverifiedBootID: Unstable. The ID of the boot in which the node was verified after its reboot. In any other boot, it is verified again.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason.\n\nwatchdogSeconds: Unstable. The seconds for which the node's rollback watchdog waits for the verification, once the node has joined the cluster. Not set if the command has armed no watchdog.\n\nwatchedUntil: Unstable. Time until which the node is in progress again if it goes down or reboots after its success.\n\nworkloads: Unstable. The wait for the node's workloads, after the reboot.\n\nyieldedTo: Unstable. The node for which this one has given up its slot, because its drain had stalled."
+         description: "The state of each node, keyed by node name. Each entry has:\n\ncordon: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.\n\ndeadline: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.\n\nfallback: The automatic fallback of a node that has failed in an upgrade. Only set if the rollback watchdog was still waiting for the verification of the new image.\n\ninternal: Unstable. The controller's bookkeeping, which may change or disappear in any version.\n\njobName: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.\n\njoinedLater: True if the Node was created after the operation had started.\n\nlastUpdated: Time at which this entry last changed.\n\nmessage: A human-readable summary of the current state, or of the failure and its remedy.\n\nphase: The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped.\n\nreason: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.\n\nrebootStatus: The state of the reboot. Not set if no reboot was requested.\n\nreport: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.\n\nrole: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.\n\nsince: Time at which the node entered this step.\n\nstate: The state in which a failure has left the node. Set only if the node has failed.\n\nstep: The node's current step. Not set before the node starts or after it finishes.\n\nwarnings: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason."
          type: object
          x-kubernetes-map-type: atomic
          x-kubernetes-preserve-unknown-fields: true
@@ -759,24 +759,220 @@ spec:
          description: The upgrade of the recovery system that follows that of the active system. Not set before all nodes have completed the latter.
          properties:
           nodeOpName:
-           description: The NodeOp that writes the recovery system, in the same namespace.
+           description: The NodeOp, in the same namespace. Not set if there is none.
            type: string
           nodes:
            additionalProperties:
-            description: The state of one node's recovery system.
+            description: The state of one node.
             properties:
+             cordon:
+              description: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.
+              enum:
+               - Operation
+               - EarlierOperation
+               - Administrator
+              type: string
+             deadline:
+              description: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.
+              format: date-time
+              type: string
+             fallback:
+              description: The automatic fallback of a node that has failed in an upgrade. Only set if the rollback watchdog was still waiting for the verification of the new image.
+              properties:
+               phase:
+                description: Pending, Completed or Cancelled.
+                enum:
+                 - Pending
+                 - Completed
+                 - Cancelled
+                type: string
+               time:
+                description: Approximate time at which the node falls back. Only set while the fallback is pending and the node has been Ready with the new image.
+                format: date-time
+                type: string
+              required:
+               - phase
+              type: object
+             internal:
+              description: Unstable. The controller's bookkeeping, which may change or disappear in any version.
+              properties:
+               bootID:
+                description: The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.
+                type: string
+               claimTime:
+                description: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.
+                format: date-time
+                type: string
+               failure:
+                description: The part of the message of a failed upgrade that says what has happened. The rest of the message changes when the node falls back or is rolled back.
+                type: string
+               nodeUID:
+                description: The UID of the Node when it started, used to detect that another machine has taken its name.
+                type: string
+               preflight:
+                description: The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.
+                properties:
+                 bootID:
+                  description: The boot ID of the node.
+                  type: string
+                 lastJobTime:
+                  description: The creation time of the newest Job that another operation had on the node.
+                  format: date-time
+                  type: string
+                type: object
+               rebootNotAfter:
+                description: Time after which the reboot Pod neither requests nor forces a reboot.
+                format: date-time
+                type: string
+               recheck:
+                description: Why the node is verified without running the command. Other nodes wait for its result.
+                enum:
+                 - AfterFailure
+                 - AfterOutage
+                type: string
+               replacements:
+                description: The wait for the replacements of evicted Pods, before the command.
+                properties:
+                 drained:
+                  description: True if no Pod has to leave the node any more.
+                  type: boolean
+                 lastReadyTime:
+                  description: Time at which the replacements were last found Ready while the drain was held up.
+                  format: date-time
+                  type: string
+                 mostReady:
+                  description: The highest number of Ready Pods that this wait has counted.
+                  minimum: 0.0
+                  type: integer
+                 nextCheckTime:
+                  description: Time at which all workloads are checked again.
+                  format: date-time
+                  type: string
+                 phase:
+                  description: What is awaited.
+                  enum:
+                   - Evicting
+                   - Scheduling
+                   - Starting
+                   - Watching
+                   - Passed
+                  type: string
+                 since:
+                  description: Time at which the drain last advanced, or the replacements were found Ready.
+                  format: date-time
+                  type: string
+                 waitingFor:
+                  description: The first workload whose replacement is awaited, such as Deployment shop/web.
+                  type: string
+                type: object
+               soak:
+                description: The period for which the node has been continuously Ready, for minReadySeconds.
+                properties:
+                 readyTransitionTime:
+                  description: The lastTransitionTime of the node's Ready condition. A change indicates an interruption.
+                  format: date-time
+                  type: string
+                 since:
+                  description: The start of the period, by the controller's clock.
+                  format: date-time
+                  type: string
+                required:
+                 - since
+                type: object
+               stall:
+                description: Set while the cordoned node waits for an eviction or a Pod to be allowed.
+                properties:
+                 pods:
+                  description: The number of Pods that the drain waits for.
+                  format: int64
+                  type: integer
+                 schedulableNodes:
+                  description: The number of nodes in the cluster that are Ready and not cordoned.
+                  format: int64
+                  type: integer
+                 since:
+                  description: Time at which one of the counts last changed.
+                  format: date-time
+                  type: string
+                required:
+                 - pods
+                 - schedulableNodes
+                 - since
+                type: object
+               timers:
+                description: Time that has counted against each timeout so far.
+                properties:
+                 elapsedSeconds:
+                  additionalProperties:
+                   format: int64
+                   type: integer
+                  description: Elapsed seconds per timer.
+                  type: object
+                 running:
+                  description: The timer that is running, if any.
+                  type: string
+                 updated:
+                  description: Time at which elapsedSeconds was last brought up to date.
+                  format: date-time
+                  type: string
+                required:
+                 - updated
+                type: object
+               verifiedBootID:
+                description: The ID of the boot in which the node was verified after its reboot. In any other boot, it is verified again.
+                type: string
+               watchdogSeconds:
+                description: The seconds for which the node's rollback watchdog waits for the verification, once the node has joined the cluster. Not set if the command has armed no watchdog.
+                format: int32
+                type: integer
+               watchedUntil:
+                description: Time until which the node is in progress again if it goes down or reboots after its success.
+                format: date-time
+                type: string
+               workloads:
+                description: The wait for the node's workloads, after the reboot.
+                properties:
+                 mostReady:
+                  description: The highest number of Ready Pods that this wait has counted.
+                  minimum: 0.0
+                  type: integer
+                 nextCheckTime:
+                  description: Time at which all workloads are checked again.
+                  format: date-time
+                  type: string
+                 phase:
+                  description: What is awaited.
+                  enum:
+                   - Returning
+                   - Watching
+                   - WatchingOwnPods
+                  type: string
+                 runs:
+                  description: Identifies the current run of each Ready Pod on the node, to notice restarts.
+                  type: string
+                 waitingFor:
+                  description: The first workload that is not back, such as StatefulSet shop/db.
+                  type: string
+                type: object
+               yieldedTo:
+                description: The node for which this one has given up its slot, because its drain had stalled.
+                type: string
+              type: object
+             jobName:
+              description: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.
+              type: string
+             joinedLater:
+              description: True if the Node was created after the operation had started.
+              type: boolean
              lastUpdated:
               description: Time at which this entry last changed.
               format: date-time
               type: string
              message:
-              description: What the node waits for, or why it was skipped or has failed.
-              type: string
-             nodeUID:
-              description: The UID of the Node, used to detect that another machine has taken its name.
+              description: A human-readable summary of the current state, or of the failure and its remedy.
               type: string
              phase:
-              description: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed.
+              description: "The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped."
               enum:
                - Pending
                - Preflight
@@ -785,10 +981,114 @@ spec:
                - Failed
               type: string
              reason:
-              description: The reason for the node's wait or result, as in nodeStatuses.
+              description: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.
+              enum:
+               - Skipped
+               - PreflightFailed
+               - WrongArchitecture
+               - DrainForbidden
+               - DrainTimedOut
+               - CommandFailed
+               - Rebooted
+               - JobDeleted
+               - RebootTimedOut
+               - VerifyFailed
+               - DaemonSetNotReady
+               - NodeReplaced
+               - Replaced
+               - NodeNotReady
+               - ImagePullFailed
+               - PodNotStarting
+               - PodRejected
+               - RequestRejected
+               - ControlPlaneNotReady
+               - ControlPlaneNodeLost
+               - PodNotTerminating
+               - SidecarRunning
+               - EarlierNodeDown
+               - Checking
+               - PodStarting
+               - Draining
+               - DrainBlocked
+               - PodsKept
+               - BudgetBusy
+               - WorkloadsNotReady
+               - OtherNodesNotReady
+               - Retrying
+               - Paused
+               - NodeClaimed
+               - ControlPlaneBusy
+               - Protected
+               - VolumesAttached
+               - FallbackPending
+               - RebootRequestFailed
+               - RebootForced
+               - CommandWarning
+               - KubeletVersionDiffers
+               - Unknown
               type: string
+             rebootStatus:
+              description: The state of the reboot. Not set if no reboot was requested.
+              enum:
+               - not-requested
+               - pending
+               - completed
+               - cancelled
+              type: string
+             report:
+              description: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.
+              type: string
+             role:
+              description: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.
+              enum:
+               - ControlPlane
+               - Worker
+              type: string
+             since:
+              description: Time at which the node entered this step.
+              format: date-time
+              type: string
+             state:
+              description: The state in which a failure has left the node. Set only if the node has failed.
+              enum:
+               - NotStarted
+               - Unchanged
+               - Changed
+               - NotRebooted
+               - Down
+               - Unverified
+              type: string
+             step:
+              description: The node's current step. Not set before the node starts or after it finishes.
+              enum:
+               - Preflight
+               - Waiting
+               - Draining
+               - Starting
+               - Running
+               - AwaitingReboot
+               - Rebooting
+               - Verifying
+               - Soaking
+              type: string
+             warnings:
+              description: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason.
+              items:
+               description: A problem that did not fail the node.
+               properties:
+                message:
+                 description: What happened.
+                 type: string
+                reason:
+                 description: A reason such as PodsKept, WorkloadsNotReady or RebootForced.
+                 type: string
+               required:
+                - message
+                - reason
+               type: object
+              type: array
             type: object
-           description: The state of each node's recovery system, keyed by node name.
+           description: The phase, step, reason and message of each node in that NodeOp, keyed by node name. A skipped node is Completed with the reason Skipped.
            type: object
            x-kubernetes-map-type: atomic
          type: object
@@ -796,42 +1096,342 @@ spec:
          description: The rollback of the failed nodes. Only set if the upgrade has failed with rollbackOnFailure, after it had started to change a node.
          properties:
           nodeOpName:
-           description: The NodeOp that rolls the nodes back, in the same namespace. Not set if there is none.
+           description: The NodeOp, in the same namespace. Not set if there is none.
            type: string
           nodes:
            additionalProperties:
-            description: The rollback of one node.
+            description: The state of one node.
             properties:
+             cordon:
+              description: The owner of the cordon that remained when the node finished. Not set if the node was schedulable.
+              enum:
+               - Operation
+               - EarlierOperation
+               - Administrator
+              type: string
+             deadline:
+              description: Time at which the current wait times out. It is extended by any time during which the controller or the API server was unavailable. Not set if the wait was requested, or is queued behind another node or operation.
+              format: date-time
+              type: string
+             fallback:
+              description: The automatic fallback of a node that has failed in an upgrade. Only set if the rollback watchdog was still waiting for the verification of the new image.
+              properties:
+               phase:
+                description: Pending, Completed or Cancelled.
+                enum:
+                 - Pending
+                 - Completed
+                 - Cancelled
+                type: string
+               time:
+                description: Approximate time at which the node falls back. Only set while the fallback is pending and the node has been Ready with the new image.
+                format: date-time
+                type: string
+              required:
+               - phase
+              type: object
+             internal:
+              description: Unstable. The controller's bookkeeping, which may change or disappear in any version.
+              properties:
+               bootID:
+                description: The ID of the boot in which the command runs. A reboot is confirmed when the node is Ready with a different boot ID.
+                type: string
+               claimTime:
+                description: Time at which the operation claimed and cordoned the node. Newer Pods that tolerate the cordon are not evicted, because they would return.
+                format: date-time
+                type: string
+               failure:
+                description: The part of the message of a failed upgrade that says what has happened. The rest of the message changes when the node falls back or is rolled back.
+                type: string
+               nodeUID:
+                description: The UID of the Node when it started, used to detect that another machine has taken its name.
+                type: string
+               preflight:
+                description: The node state on which the preflight result is based. If the node reboots before its command starts, or another operation runs on it, the preflight runs again.
+                properties:
+                 bootID:
+                  description: The boot ID of the node.
+                  type: string
+                 lastJobTime:
+                  description: The creation time of the newest Job that another operation had on the node.
+                  format: date-time
+                  type: string
+                type: object
+               rebootNotAfter:
+                description: Time after which the reboot Pod neither requests nor forces a reboot.
+                format: date-time
+                type: string
+               recheck:
+                description: Why the node is verified without running the command. Other nodes wait for its result.
+                enum:
+                 - AfterFailure
+                 - AfterOutage
+                type: string
+               replacements:
+                description: The wait for the replacements of evicted Pods, before the command.
+                properties:
+                 drained:
+                  description: True if no Pod has to leave the node any more.
+                  type: boolean
+                 lastReadyTime:
+                  description: Time at which the replacements were last found Ready while the drain was held up.
+                  format: date-time
+                  type: string
+                 mostReady:
+                  description: The highest number of Ready Pods that this wait has counted.
+                  minimum: 0.0
+                  type: integer
+                 nextCheckTime:
+                  description: Time at which all workloads are checked again.
+                  format: date-time
+                  type: string
+                 phase:
+                  description: What is awaited.
+                  enum:
+                   - Evicting
+                   - Scheduling
+                   - Starting
+                   - Watching
+                   - Passed
+                  type: string
+                 since:
+                  description: Time at which the drain last advanced, or the replacements were found Ready.
+                  format: date-time
+                  type: string
+                 waitingFor:
+                  description: The first workload whose replacement is awaited, such as Deployment shop/web.
+                  type: string
+                type: object
+               soak:
+                description: The period for which the node has been continuously Ready, for minReadySeconds.
+                properties:
+                 readyTransitionTime:
+                  description: The lastTransitionTime of the node's Ready condition. A change indicates an interruption.
+                  format: date-time
+                  type: string
+                 since:
+                  description: The start of the period, by the controller's clock.
+                  format: date-time
+                  type: string
+                required:
+                 - since
+                type: object
+               stall:
+                description: Set while the cordoned node waits for an eviction or a Pod to be allowed.
+                properties:
+                 pods:
+                  description: The number of Pods that the drain waits for.
+                  format: int64
+                  type: integer
+                 schedulableNodes:
+                  description: The number of nodes in the cluster that are Ready and not cordoned.
+                  format: int64
+                  type: integer
+                 since:
+                  description: Time at which one of the counts last changed.
+                  format: date-time
+                  type: string
+                required:
+                 - pods
+                 - schedulableNodes
+                 - since
+                type: object
+               timers:
+                description: Time that has counted against each timeout so far.
+                properties:
+                 elapsedSeconds:
+                  additionalProperties:
+                   format: int64
+                   type: integer
+                  description: Elapsed seconds per timer.
+                  type: object
+                 running:
+                  description: The timer that is running, if any.
+                  type: string
+                 updated:
+                  description: Time at which elapsedSeconds was last brought up to date.
+                  format: date-time
+                  type: string
+                required:
+                 - updated
+                type: object
+               verifiedBootID:
+                description: The ID of the boot in which the node was verified after its reboot. In any other boot, it is verified again.
+                type: string
+               watchdogSeconds:
+                description: The seconds for which the node's rollback watchdog waits for the verification, once the node has joined the cluster. Not set if the command has armed no watchdog.
+                format: int32
+                type: integer
+               watchedUntil:
+                description: Time until which the node is in progress again if it goes down or reboots after its success.
+                format: date-time
+                type: string
+               workloads:
+                description: The wait for the node's workloads, after the reboot.
+                properties:
+                 mostReady:
+                  description: The highest number of Ready Pods that this wait has counted.
+                  minimum: 0.0
+                  type: integer
+                 nextCheckTime:
+                  description: Time at which all workloads are checked again.
+                  format: date-time
+                  type: string
+                 phase:
+                  description: What is awaited.
+                  enum:
+                   - Returning
+                   - Watching
+                   - WatchingOwnPods
+                  type: string
+                 runs:
+                  description: Identifies the current run of each Ready Pod on the node, to notice restarts.
+                  type: string
+                 waitingFor:
+                  description: The first workload that is not back, such as StatefulSet shop/db.
+                  type: string
+                type: object
+               yieldedTo:
+                description: The node for which this one has given up its slot, because its drain had stalled.
+                type: string
+              type: object
+             jobName:
+              description: The Job that runs the command on this node, in the namespace of the NodeOp. Not set before the Job is created.
+              type: string
+             joinedLater:
+              description: True if the Node was created after the operation had started.
+              type: boolean
              lastUpdated:
               description: Time at which this entry last changed.
               format: date-time
               type: string
              message:
-              description: What the rollback waits for, or why it was skipped or has failed.
+              description: A human-readable summary of the current state, or of the failure and its remedy.
               type: string
              phase:
-              description: Pending, Running, RolledBack, Skipped or Failed.
+              description: "The phase of the node: Pending, Preflight, Running, Completed or Failed. A skipped node is Completed with the reason Skipped."
               enum:
                - Pending
+               - Preflight
                - Running
-               - RolledBack
-               - Skipped
+               - Completed
                - Failed
               type: string
              reason:
-              description: The reason for the node's wait or result, as in nodeStatuses.
+              description: A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.
+              enum:
+               - Skipped
+               - PreflightFailed
+               - WrongArchitecture
+               - DrainForbidden
+               - DrainTimedOut
+               - CommandFailed
+               - Rebooted
+               - JobDeleted
+               - RebootTimedOut
+               - VerifyFailed
+               - DaemonSetNotReady
+               - NodeReplaced
+               - Replaced
+               - NodeNotReady
+               - ImagePullFailed
+               - PodNotStarting
+               - PodRejected
+               - RequestRejected
+               - ControlPlaneNotReady
+               - ControlPlaneNodeLost
+               - PodNotTerminating
+               - SidecarRunning
+               - EarlierNodeDown
+               - Checking
+               - PodStarting
+               - Draining
+               - DrainBlocked
+               - PodsKept
+               - BudgetBusy
+               - WorkloadsNotReady
+               - OtherNodesNotReady
+               - Retrying
+               - Paused
+               - NodeClaimed
+               - ControlPlaneBusy
+               - Protected
+               - VolumesAttached
+               - FallbackPending
+               - RebootRequestFailed
+               - RebootForced
+               - CommandWarning
+               - KubeletVersionDiffers
+               - Unknown
+              type: string
+             rebootStatus:
+              description: The state of the reboot. Not set if no reboot was requested.
+              enum:
+               - not-requested
+               - pending
+               - completed
+               - cancelled
+              type: string
+             report:
+              description: What the preflight, the verification, a failed command or a command before its reboot reported about the node, such as Upgraded v3.4.2. This is its termination message up to the first semicolon. Not set unless that text has at most 128 bytes and consists of one capitalized word, optionally followed by a second word.
+              type: string
+             role:
+              description: The role of the node. A node that was a control-plane node at any time during the operation remains one, even if its labels change or its Node is deleted.
+              enum:
+               - ControlPlane
+               - Worker
+              type: string
+             since:
+              description: Time at which the node entered this step.
+              format: date-time
+              type: string
+             state:
+              description: The state in which a failure has left the node. Set only if the node has failed.
+              enum:
+               - NotStarted
+               - Unchanged
+               - Changed
+               - NotRebooted
+               - Down
+               - Unverified
               type: string
              step:
-              description: The node's current step, as in nodeStatuses.
+              description: The node's current step. Not set before the node starts or after it finishes.
+              enum:
+               - Preflight
+               - Waiting
+               - Draining
+               - Starting
+               - Running
+               - AwaitingReboot
+               - Rebooting
+               - Verifying
+               - Soaking
               type: string
+             warnings:
+              description: Problems that did not fail the node, such as a forced reboot or Pods that restarted in place. There is at most one warning per reason.
+              items:
+               description: A problem that did not fail the node.
+               properties:
+                message:
+                 description: What happened.
+                 type: string
+                reason:
+                 description: A reason such as PodsKept, WorkloadsNotReady or RebootForced.
+                 type: string
+               required:
+                - message
+                - reason
+               type: object
+              type: array
             type: object
-           description: The rollback of each node that has failed after its upgrade had started, keyed by node name. The node's entry in nodeStatuses keeps the cause of that failure.
+           description: The phase, step, reason and message of each node in that NodeOp, keyed by node name. A skipped node is Completed with the reason Skipped.
            type: object
            x-kubernetes-map-type: atomic
-          rolledBack:
-           description: The nodes that are back on their previous image, as one line that is truncated if there are many.
-           type: string
          type: object
+        rolledBack:
+         description: The nodes that the rollback has returned to their previous image, as one line that is truncated if there are many.
+         type: string
         rollout:
          description: The next maintenance window, the state of the pre-rollout Job, and why new nodes are not included. Not set if there is nothing to report.
          properties:

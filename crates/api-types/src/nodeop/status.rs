@@ -79,8 +79,7 @@ pub struct NodeOpStatus {
     #[schemars(schema_with = "crate::schema::conditions")]
     pub conditions: Vec<Condition>,
 
-    /// The state of each node, keyed by node name. Fields that are marked as unstable are the
-    /// controller's bookkeeping, and may change or disappear in any version.
+    /// The state of each node, keyed by node name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("x-kubernetes-map-type" = "atomic"))]
     pub node_statuses: BTreeMap<String, NodeStatus>,
@@ -222,89 +221,104 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fallback: Option<NodeFallback>,
 
-    /// Unstable. The part of the message of a failed upgrade that says what has happened. The rest
-    /// of the message changes when the node falls back or is rolled back.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub failure: Option<String>,
-
-    /// Unstable. The seconds for which the node's rollback watchdog waits for the verification,
-    /// once the node has joined the cluster. Not set if the command has armed no watchdog.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub watchdog_seconds: Option<i32>,
-
     /// The role of the node. A node that was a control-plane node at any time during the operation
     /// remains one, even if its labels change or its Node is deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "NodeRole")]
     pub role: Option<NodeRole>,
 
-    /// Unstable. Time that has counted against each timeout so far.
+    /// True if the Node was created after the operation had started.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub joined_later: bool,
+
+    /// Unstable. The controller's bookkeeping, which may change or disappear in any version.
+    #[serde(skip_serializing_if = "InternalStatus::is_empty")]
+    pub internal: InternalStatus,
+}
+
+/// What the controller records about a node for its own use.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct InternalStatus {
+    /// The part of the message of a failed upgrade that says what has happened. The rest
+    /// of the message changes when the node falls back or is rolled back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+
+    /// The seconds for which the node's rollback watchdog waits for the verification,
+    /// once the node has joined the cluster. Not set if the command has armed no watchdog.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watchdog_seconds: Option<i32>,
+
+    /// Time that has counted against each timeout so far.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timers: Option<Timers>,
 
-    /// Unstable. The node state on which the preflight result is based. If the node reboots before
+    /// The node state on which the preflight result is based. If the node reboots before
     /// its command starts, or another operation runs on it, the preflight runs again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preflight: Option<PreflightBasis>,
 
-    /// Unstable. Time at which the operation claimed and cordoned the node. Newer Pods that
+    /// Time at which the operation claimed and cordoned the node. Newer Pods that
     /// tolerate the cordon are not evicted, because they would return.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claim_time: Option<Time>,
 
-    /// Unstable. Set while the cordoned node waits for an eviction or a Pod to be allowed.
+    /// Set while the cordoned node waits for an eviction or a Pod to be allowed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stall: Option<Stall>,
 
-    /// Unstable. The node for which this one has given up its slot, because its drain had stalled.
+    /// The node for which this one has given up its slot, because its drain had stalled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub yielded_to: Option<String>,
 
-    /// Unstable. Time after which the reboot Pod neither requests nor forces a reboot.
+    /// Time after which the reboot Pod neither requests nor forces a reboot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reboot_not_after: Option<Time>,
 
-    /// Unstable. The wait for the replacements of evicted Pods, before the command.
+    /// The wait for the replacements of evicted Pods, before the command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replacements: Option<ReplacementWait>,
 
-    /// Unstable. The wait for the node's workloads, after the reboot.
+    /// The wait for the node's workloads, after the reboot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workloads: Option<WorkloadWait>,
 
-    /// Unstable. The period for which the node has been continuously Ready, for minReadySeconds.
+    /// The period for which the node has been continuously Ready, for minReadySeconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub soak: Option<Soak>,
 
-    /// Unstable. The ID of the boot in which the node was verified after its reboot. In any other
+    /// The ID of the boot in which the node was verified after its reboot. In any other
     /// boot, it is verified again.
     #[serde(rename = "verifiedBootID", skip_serializing_if = "Option::is_none")]
     pub verified_boot_id: Option<String>,
 
-    /// Unstable. Time until which the node is in progress again if it goes down or reboots after
+    /// Time until which the node is in progress again if it goes down or reboots after
     /// its success.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub watched_until: Option<Time>,
 
-    /// Unstable. Why the node is verified without running the command. Other nodes wait for its
+    /// Why the node is verified without running the command. Other nodes wait for its
     /// result.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Recheck")]
     pub recheck: Option<Recheck>,
 
-    /// Unstable. The UID of the Node when it started, used to detect that another machine has taken
+    /// The UID of the Node when it started, used to detect that another machine has taken
     /// its name.
     #[serde(rename = "nodeUID", skip_serializing_if = "Option::is_none")]
     pub node_uid: Option<String>,
 
-    /// True if the Node was created after the operation had started.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub joined_later: bool,
-
-    /// Unstable. The ID of the boot in which the command runs. A reboot is confirmed when the node
+    /// The ID of the boot in which the command runs. A reboot is confirmed when the node
     /// is Ready with a different boot ID.
     #[serde(rename = "bootID", skip_serializing_if = "Option::is_none")]
     pub boot_id: Option<String>,
+}
+
+impl InternalStatus {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// Why a node is verified without running the command.
@@ -521,7 +535,7 @@ impl NodeStatus {
     /// Returns `true` if the node has succeeded but is still watched. The next NodeOp of an upgrade
     /// inherits such an entry, so that the watch continues.
     pub fn is_inherited(&self) -> bool {
-        self.phase == NodePhase::Completed && self.watched_until.is_some()
+        self.phase == NodePhase::Completed && self.internal.watched_until.is_some()
     }
 }
 

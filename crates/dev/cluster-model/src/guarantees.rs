@@ -50,7 +50,7 @@ const REACTION_TIME: Seconds = 2;
 /// Returns `true` if a node is in progress. A node that is only being verified again is not
 /// disrupted, and has no slot.
 fn has_slot(entry: &Value) -> bool {
-    entry["phase"] == "Running" && entry["recheck"].is_null()
+    entry["phase"] == "Running" && entry["internal"]["recheck"].is_null()
 }
 
 impl World {

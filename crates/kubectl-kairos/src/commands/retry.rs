@@ -133,7 +133,7 @@ fn node_op(previous: &Operation) -> anyhow::Result<Value> {
         spec.include_nodes.retain(|included| included != name);
         if node.phase == NodePhase::Completed {
             // Exclude by UID, so that a Node that registers again under this name counts as new.
-            let key = match &node.node_uid {
+            let key = match &node.internal.node_uid {
                 Some(uid) if spec.rollout.include_new_nodes => uid,
                 _ => name,
             };

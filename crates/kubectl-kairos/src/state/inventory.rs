@@ -76,7 +76,7 @@ impl Inventory {
         }
         let is_left_out = |(name, node): &(&String, &Node)| {
             let entry = operation.status.node_statuses.get(*name);
-            let is_seen = entry.is_some_and(|entry| entry.node_uid == node.metadata.uid);
+            let is_seen = entry.is_some_and(|entry| entry.internal.node_uid == node.metadata.uid);
             node.metadata.creation_timestamp.as_ref() > Some(start)
                 && self.selects(node)
                 && !is_seen

@@ -240,7 +240,7 @@ pub(crate) fn cordoned_by(node: &Node) -> Option<Owner> {
 /// Returns `true` if this is the Node with which the status entry started, and not a new Node of
 /// the same name.
 pub(crate) fn is_same_node(node: &Node, entry: &NodeStatus) -> bool {
-    entry.node_uid.is_none() || node.metadata.uid == entry.node_uid
+    entry.internal.node_uid.is_none() || node.metadata.uid == entry.internal.node_uid
 }
 
 /// Returns the patch by which `owner` claims the node.

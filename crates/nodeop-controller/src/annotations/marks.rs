@@ -63,7 +63,7 @@ pub(crate) async fn set(
     // Do not mark a node that has been released, because another upgrade may have verified it
     // since.
     let is_ours = |node: &Node| {
-        entry.recheck.is_some() || claimed_by(node) == Some(Owner::from_node_op(node_op))
+        entry.internal.recheck.is_some() || claimed_by(node) == Some(Owner::from_node_op(node_op))
     };
     let Some(node) = node.filter(|node| claims::is_same_node(node, entry) && is_ours(node)) else {
         return Ok(());
@@ -143,7 +143,7 @@ pub(crate) async fn set_fallback(
             Some(NodeState::Down) => None,
             _ => entry.since.as_ref().map(|since| since.0),
         };
-        entry.watchdog_seconds.map(|seconds| {
+        entry.internal.watchdog_seconds.map(|seconds| {
             let fallback = Fallback {
                 image: image_name(node_op, &context.settings).to_owned(),
                 seconds,
@@ -282,7 +282,8 @@ fn installation(node: &Node, entry: &NodeStatus) -> Option<Installation> {
         // The command may have been interrupted, and the Job repeats it after a reboot.
         return Some(Installation::Interrupted);
     }
-    let is_same_boot = entry.boot_id.is_none() || entry.boot_id.as_deref() == boot_id(node);
+    let is_same_boot =
+        entry.internal.boot_id.is_none() || entry.internal.boot_id.as_deref() == boot_id(node);
     (!entry.step.is_some_and(NodeStep::has_finished_reboot) && is_same_boot)
         .then_some(Installation::Finished)
 }
@@ -343,7 +344,7 @@ pub(crate) async fn clear(
     entry: &NodeStatus,
 ) -> Result<()> {
     // The cache may not show the mark that has caused the recheck yet.
-    let is_marked = entry.recheck == Some(Recheck::AfterFailure) || is_unverified(node);
+    let is_marked = entry.internal.recheck == Some(Recheck::AfterFailure) || is_unverified(node);
     let annotations = if is_marked && upgrade(node_op).is_some() {
         json!({ANNOTATION_UNVERIFIED: null, ANNOTATION_NEXT_BOOT: null,
             ANNOTATION_FAILED_SYSTEM: null})

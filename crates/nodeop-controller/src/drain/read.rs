@@ -50,7 +50,13 @@ pub(super) fn target<'a>(
         own_controllers: own_controllers(pass.context),
         own_namespace: &pass.context.requests.lease_namespace,
         // `claimTime` is missing if the status write after the claim was lost.
-        since: entry.map(|entry| entry.claim_time.as_ref().map_or(pass.now, |time| time.0)),
+        since: entry.map(|entry| {
+            entry
+                .internal
+                .claim_time
+                .as_ref()
+                .map_or(pass.now, |time| time.0)
+        }),
         now: pass.now,
     }
 }

@@ -145,7 +145,8 @@ async fn check_cluster(
     let failed = |unmet| Ok(Check::Failed(unmet));
 
     let node = claims::read_node(pass.context, name).await?;
-    let Some(node) = node.filter(|node| entry.node_uid.is_none() || node.uid() == entry.node_uid)
+    let Some(node) = node
+        .filter(|node| entry.internal.node_uid.is_none() || node.uid() == entry.internal.node_uid)
     else {
         return failed(Unmet::NodeGone);
     };
@@ -160,7 +161,8 @@ async fn check_cluster(
         None => {}
         // As with `spec.paused` of the NodeOp, a node that is already claimed still runs its
         // command.
-        Some(Hold::Paused) if action == NodeAction::Command && entry.claim_time.is_some() => {}
+        Some(Hold::Paused)
+            if action == NodeAction::Command && entry.internal.claim_time.is_some() => {}
         Some(hold) => return failed(Unmet::Upgrade(hold)),
     }
 
@@ -216,7 +218,7 @@ fn check_node(
 
 /// Returns `true` if the node is Ready and its boot ID differs from the recorded one.
 pub(crate) fn has_rebooted(node: &Node, entry: &NodeStatus) -> bool {
-    let boots = boot_id(node).zip(entry.boot_id.as_deref());
+    let boots = boot_id(node).zip(entry.internal.boot_id.as_deref());
     readiness(node).is_ok() && boots.is_some_and(|(current, recorded)| current != recorded)
 }
 

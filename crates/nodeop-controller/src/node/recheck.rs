@@ -26,7 +26,7 @@ const WATCH: SignedDuration = SignedDuration::from_hours(1);
 pub(crate) fn in_progress(entries: &BTreeMap<String, NodeStatus>) -> Option<&String> {
     entries
         .iter()
-        .find(|(_, entry)| entry.recheck.is_some() && is_in_progress(entry))
+        .find(|(_, entry)| entry.internal.recheck.is_some() && is_in_progress(entry))
         .map(|(name, _)| name)
 }
 
@@ -34,14 +34,14 @@ pub(crate) fn in_progress(entries: &BTreeMap<String, NodeStatus>) -> Option<&Str
 pub(crate) fn failed(entries: &BTreeMap<String, NodeStatus>) -> Option<&String> {
     entries
         .iter()
-        .find(|(_, entry)| entry.recheck.is_some() && entry.phase == NodePhase::Failed)
+        .find(|(_, entry)| entry.internal.recheck.is_some() && entry.phase == NodePhase::Failed)
         .map(|(name, _)| name)
 }
 
 /// Returns `true` if the node has rebooted since it was verified.
 pub(crate) fn has_left_verified_boot(node: &Node, entry: &NodeStatus) -> bool {
     boot_id(node)
-        .zip(entry.verified_boot_id.as_deref())
+        .zip(entry.internal.verified_boot_id.as_deref())
         .is_some_and(|(current, verified)| current != verified)
 }
 
@@ -49,11 +49,11 @@ pub(crate) fn has_left_verified_boot(node: &Node, entry: &NodeStatus) -> bool {
 pub(crate) fn watch(node_op: &NodeOp, entry: &mut NodeStatus, now: Timestamp) {
     let scope = node_op.status.as_ref().and_then(|status| status.scope);
     let has_finished_before = scope.is_some_and(|scope| scope.resumed);
-    if entry.verified_boot_id.is_some() && !has_finished_before {
+    if entry.internal.verified_boot_id.is_some() && !has_finished_before {
         let end = now.checked_add(WATCH).unwrap_or(now);
-        entry.watched_until.get_or_insert(Time(end));
+        entry.internal.watched_until.get_or_insert(Time(end));
     }
-    entry.recheck = None;
+    entry.internal.recheck = None;
 }
 
 /// Returns a copy of the status entries in which each watched node that is down or has rebooted is
@@ -66,7 +66,8 @@ pub(crate) fn reopen(
 ) -> BTreeMap<String, NodeStatus> {
     let mut entries = entries.clone();
     for (name, entry) in &mut entries {
-        let (NodePhase::Completed, Some(until)) = (entry.phase, &entry.watched_until) else {
+        let (NodePhase::Completed, Some(until)) = (entry.phase, &entry.internal.watched_until)
+        else {
             continue;
         };
         let node = nodes.get(name).filter(|node| {
@@ -74,11 +75,11 @@ pub(crate) fn reopen(
         });
         match node {
             Some(node) if readiness(node).is_err() || has_left_verified_boot(node, entry) => {
-                entry.recheck = Some(Recheck::AfterOutage);
+                entry.internal.recheck = Some(Recheck::AfterOutage);
                 entry::apply(entry, StepOutcome::Next(NodeStep::Soaking), now);
             }
             Some(_) => {}
-            None => entry.watched_until = None,
+            None => entry.internal.watched_until = None,
         }
     }
     entries
@@ -87,7 +88,7 @@ pub(crate) fn reopen(
 /// Returns `true` if a rechecked node is gone, or another operation has claimed it. What happens to
 /// it from then on says nothing about this operation.
 pub(crate) fn is_abandoned(node: Option<&Node>, entry: &NodeStatus, owner: &Owner) -> bool {
-    entry.recheck.is_some() && node.is_none_or(|node| is_taken_over(node, owner))
+    entry.internal.recheck.is_some() && node.is_none_or(|node| is_taken_over(node, owner))
 }
 
 fn is_taken_over(node: &Node, owner: &Owner) -> bool {
@@ -111,10 +112,11 @@ mod tests {
             let mut node_op = node_op(&plain());
             let status = node_op.status.get_or_insert_default();
             status.scope.get_or_insert_default().resumed = resumed;
-            let mut entry = parse(&json!({"phase": "Completed", "verifiedBootID": boot}));
+            let mut entry =
+                parse(&json!({"phase": "Completed", "internal": {"verifiedBootID": boot}}));
             watch(&node_op, &mut entry, at(0));
             assert_eq!(
-                entry.watched_until.is_some(),
+                entry.internal.watched_until.is_some(),
                 expected,
                 "{boot:?} {resumed}"
             );
@@ -133,7 +135,8 @@ mod tests {
                 NodePhase::Completed,
             ),
         ] {
-            let entry = json!({"phase": "Completed", "nodeUID": "1", "watchedUntil": at(60)});
+            let entry = json!({"phase": "Completed",
+                "internal": {"nodeUID": "1", "watchedUntil": at(60)}});
             let nodes = [(
                 "a".to_owned(),
                 Arc::new(parse(&json!({"metadata": metadata}))),

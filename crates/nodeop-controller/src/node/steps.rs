@@ -131,14 +131,14 @@ async fn conclude(
         StepOutcome::Wait(WaitReason::Draining | WaitReason::DrainBlocked, _) => {}
         // The drain may have evicted an admission webhook that has no other node to run on, so a
         // rejected Pod counts as a stall.
-        StepOutcome::Wait(WaitReason::PodRejected, _) if entry.claim_time.is_some() => {
+        StepOutcome::Wait(WaitReason::PodRejected, _) if entry.internal.claim_time.is_some() => {
             stall::observe(&mut entry, 0, &pass.nodes, pass.now);
         }
         // The same goes for a Job without a Pod, because the Job controller needs that webhook too.
-        _ if entry.claim_time.is_some() && command::lacks_pod(pass, name, &entry) => {
+        _ if entry.internal.claim_time.is_some() && command::lacks_pod(pass, name, &entry) => {
             stall::observe(&mut entry, 0, &pass.nodes, pass.now);
         }
-        _ => entry.stall = None,
+        _ => entry.internal.stall = None,
     }
     let timeouts = pass.timeouts(name, entry.step);
     let mut outcome = timeouts.apply(&entry, outcome, pass.now);
@@ -163,10 +163,10 @@ async fn abandon_recheck(
     mut entry: NodeStatus,
 ) -> Result<Option<Box<NodeStatus>>> {
     cleanup::delete_node_pods(pass.context, pass.node_op, name, FailedPods::Delete).await?;
-    if entry.recheck.take() == Some(Recheck::AfterFailure) {
+    if entry.internal.recheck.take() == Some(Recheck::AfterFailure) {
         return Ok(None);
     }
-    entry.watched_until = None;
+    entry.internal.watched_until = None;
     let message = "The node went down after its success, and was then deleted or taken over by \
          another operation.";
     let outcome = StepOutcome::Completed(message.to_owned());
@@ -219,7 +219,7 @@ async fn run_step(
         Some(NodeStep::Rebooting) => Own(reboot::rebooting(pass, node, entry).await?),
         Some(NodeStep::Verifying) => Own(verify::verifying(pass, node, entry).await?),
         Some(NodeStep::Soaking) if verify::has_expired(pass, node, entry).await? => {
-            entry.soak = None;
+            entry.internal.soak = None;
             Own(StepOutcome::Next(NodeStep::Verifying))
         }
         Some(NodeStep::Soaking) => {

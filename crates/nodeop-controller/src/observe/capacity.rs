@@ -52,7 +52,7 @@ pub(crate) fn other_nodes_not_ready(
 /// in this operation's status, which shows a drain before the Node cache does.
 pub(crate) fn is_losing_pods(entry: Option<&NodeStatus>, node: Option<&Node>) -> bool {
     let is_own = entry.is_some_and(|entry| match entry.step {
-        Some(NodeStep::Draining) => entry.claim_time.is_some() || entry.reason.is_none(),
+        Some(NodeStep::Draining) => entry.internal.claim_time.is_some() || entry.reason.is_none(),
         step => step.is_some_and(NodeStep::is_out_of_service),
     });
     is_own || node.is_some_and(|node| is_cordoned(node) && claimed_by(node).is_some())

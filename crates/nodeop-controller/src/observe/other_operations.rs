@@ -48,7 +48,7 @@ impl NodeJobs {
     pub(crate) fn has_preflight_expired(&self, entry: &NodeStatus, node: &Node) -> bool {
         // The status stores whole seconds.
         let second = |time: &Option<Time>| time.as_ref().map(|time| time.0.as_second());
-        entry.preflight.as_ref().is_none_or(|basis| {
+        entry.internal.preflight.as_ref().is_none_or(|basis| {
             basis.boot_id.as_deref() != boot_id(node)
                 || second(&self.newest) > second(&basis.last_job_time)
         })

@@ -46,7 +46,7 @@ pub(crate) fn follow(
         } else {
             ""
         };
-        let failure = entry.failure.as_deref().unwrap_or_default();
+        let failure = entry.internal.failure.as_deref().unwrap_or_default();
         let message = sentences([failure, cordon, &fallback.describe(name)]);
         entry.message = Some(one_line(&message, MAX_MESSAGE_BYTES));
         entry.fallback = Some(fallback);

@@ -404,7 +404,7 @@ pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
         (
             entry.step == Some(NodeStep::Draining),
             !keeps_cordon,
-            &entry.claim_time,
+            &entry.internal.claim_time,
         )
     })?;
     let broken_worker = selected(view)
@@ -453,7 +453,7 @@ fn awaited(view: &View<'_>, selected: &[(&String, &Node)]) -> Option<String> {
     };
     view.entries
         .values()
-        .filter_map(|entry| entry.yielded_to.as_ref())
+        .filter_map(|entry| entry.internal.yielded_to.as_ref())
         .find(is_awaited)
         .cloned()
 }

@@ -9,8 +9,8 @@ use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, ty
 use api_types::finished::{Finished, OperationResult};
 use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
-    FailedNode, NextStep, NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeReason,
-    NodeStatus, NodeStep, Phase, held_up_nodes, main_failure,
+    FailedNode, InternalStatus, NextStep, NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase,
+    NodeReason, NodeStatus, NodeStep, Phase, held_up_nodes, main_failure,
 };
 use api_types::rollout::RolloutStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -132,7 +132,9 @@ pub(crate) fn next(
     let counts = count(&entries, selection);
     let mut summary = summary(node_op, &entries, selection, &counts);
     summary.message += &fallen_back(selection);
-    let has_started = !entries.values().all(|entry| entry.node_uid.is_none());
+    let has_started = !entries
+        .values()
+        .all(|entry| entry.internal.node_uid.is_none());
     let is_over = summary.phase.is_terminal();
     // A finished operation names no next window, because nothing would update that time.
     rollout.next_opening.take_if(|_| is_over);
@@ -144,7 +146,7 @@ pub(crate) fn next(
     // nodes.
     let ends_watch = is_over && selection.stop != Some(Stop::Replaced);
     for entry in entries.values_mut() {
-        entry.watched_until.take_if(|_| ends_watch);
+        entry.internal.watched_until.take_if(|_| ends_watch);
         if entry.step == Some(NodeStep::Waiting) {
             entry.message = Some(match &selection.awaited {
                 Some(first) => {
@@ -298,7 +300,10 @@ pub(crate) fn is_same(before: &NodeOpStatus, after: &NodeOpStatus) -> bool {
 fn timeless(entry: &NodeStatus) -> NodeStatus {
     NodeStatus {
         last_updated: None,
-        watched_until: None,
+        internal: InternalStatus {
+            watched_until: None,
+            ..entry.internal.clone()
+        },
         ..entry.clone()
     }
 }
@@ -710,20 +715,17 @@ pub(crate) fn size(entries: &BTreeMap<String, NodeStatus>) -> usize {
 fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
     for entry in entries.values_mut() {
         if entry.phase.is_terminal() {
-            let is_watched = entry.watched_until.is_some();
+            let is_watched = entry.internal.watched_until.is_some();
             if !is_watched {
-                entry.verified_boot_id = None;
+                entry.internal.verified_boot_id = None;
             }
             if !is_watched && !spec.rollout.include_new_nodes {
-                entry.node_uid = None;
+                entry.internal.node_uid = None;
             }
             if entry.phase != NodePhase::Failed {
                 entry.report = None;
             }
             *entry = NodeStatus {
-                watched_until: entry.watched_until.take(),
-                verified_boot_id: entry.verified_boot_id.take(),
-                recheck: entry.recheck,
                 phase: entry.phase,
                 reason: entry.reason,
                 reboot_status: entry.reboot_status,
@@ -731,8 +733,14 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
                 cordon: entry.cordon,
                 fallback: entry.fallback.take(),
                 role: entry.role.filter(|role| *role == NodeRole::ControlPlane),
-                node_uid: entry.node_uid.take(),
                 report: entry.report.take(),
+                internal: InternalStatus {
+                    watched_until: entry.internal.watched_until.take(),
+                    verified_boot_id: entry.internal.verified_boot_id.take(),
+                    recheck: entry.internal.recheck,
+                    node_uid: entry.internal.node_uid.take(),
+                    ..InternalStatus::default()
+                },
                 ..NodeStatus::default()
             };
         } else {
@@ -744,7 +752,7 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
     if size(entries) > FULL_BYTES {
         entries
             .values_mut()
-            .filter_map(|entry| entry.workloads.as_mut())
+            .filter_map(|entry| entry.internal.workloads.as_mut())
             .for_each(|wait| wait.runs.clear());
     }
 }

@@ -3,7 +3,7 @@
 use api_types::Purpose;
 use api_types::agent::{NodeRole, StepResult};
 use api_types::nodeop::{
-    NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, NodeWarning,
+    InternalStatus, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, NodeWarning,
 };
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -58,8 +58,8 @@ pub(crate) fn is_in_progress(entry: &NodeStatus) -> bool {
 /// only verified again is never claimed, so it does not count.
 pub(crate) fn is_disrupted(entry: &NodeStatus) -> bool {
     is_in_progress(entry)
-        && entry.recheck.is_none()
-        && (entry.claim_time.is_some() || entry.step.is_some_and(NodeStep::has_drained))
+        && entry.internal.recheck.is_none()
+        && (entry.internal.claim_time.is_some() || entry.step.is_some_and(NodeStep::has_drained))
 }
 
 /// Returns `true` if the node holds a slot, or has held one until its result. Reads only fields
@@ -113,7 +113,10 @@ pub(crate) fn new_entry(step: NodeStep, node_uid: Option<String>, now: Timestamp
         phase: phase(step),
         step: Some(step),
         since: Some(Time(now)),
-        node_uid,
+        internal: InternalStatus {
+            node_uid,
+            ..InternalStatus::default()
+        },
         ..NodeStatus::default()
     }
 }
@@ -145,7 +148,7 @@ pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp
             entry.step = Some(step);
             entry.phase = phase(step);
             entry.since = Some(Time(now));
-            entry.replacements = None;
+            entry.internal.replacements = None;
             (None, activity(entry).to_owned())
         }
         StepOutcome::Completed(message) => {
@@ -175,7 +178,7 @@ pub(crate) fn cause_of_wait(entry: &NodeStatus) -> String {
         .to_owned()
 }
 
-/// Returns `NodeStatus::failure` for the cause of a failure: the cause without its next step, and
+/// Returns `InternalStatus::failure` for the cause of a failure: the cause without its next step, and
 /// short enough to leave room in a message for what becomes of the node.
 pub(crate) fn failure(cause: &str) -> String {
     let result = StepResult {
@@ -192,16 +195,19 @@ fn finish(entry: &mut NodeStatus, phase: NodePhase) {
         step: None,
         since: None,
         deadline: None,
-        timers: None,
-        preflight: None,
-        claim_time: None,
-        stall: None,
-        yielded_to: None,
-        reboot_not_after: None,
-        replacements: None,
-        workloads: None,
-        soak: None,
-        watchdog_seconds: None,
+        internal: InternalStatus {
+            timers: None,
+            preflight: None,
+            claim_time: None,
+            stall: None,
+            yielded_to: None,
+            reboot_not_after: None,
+            replacements: None,
+            workloads: None,
+            soak: None,
+            watchdog_seconds: None,
+            ..std::mem::take(&mut entry.internal)
+        },
         ..std::mem::take(entry)
     };
 }
@@ -221,7 +227,7 @@ fn activity(entry: &NodeStatus) -> &'static str {
              is forced after five minutes."
         }
         Some(NodeStep::Verifying) => "Waiting for a new Pod to succeed on the node.",
-        Some(NodeStep::Soaking) if entry.workloads.is_some() => {
+        Some(NodeStep::Soaking) if entry.internal.workloads.is_some() => {
             "Checking that the node and its Pods stay Ready."
         }
         Some(NodeStep::Soaking) => "Waiting until the node has been Ready for minReadySeconds.",

@@ -126,9 +126,10 @@ fn node_delay(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration
     let since = entry
         .since
         .as_ref()
-        .max(entry.claim_time.as_ref())
+        .max(entry.internal.claim_time.as_ref())
         .max(
             entry
+                .internal
                 .replacements
                 .as_ref()
                 .and_then(|wait| wait.since.as_ref()),
@@ -143,7 +144,7 @@ fn node_delay(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration
         (_, Some(NodeReason::DrainBlocked)) => waited.clamp(POLL, IN_PROGRESS),
         (_, Some(NodeReason::WorkloadsNotReady)) => {
             let poll = (waited / 2).clamp(SOON, IN_PROGRESS);
-            let next_check = match (&entry.replacements, &entry.workloads) {
+            let next_check = match (&entry.internal.replacements, &entry.internal.workloads) {
                 (Some(wait), _) => wait.next_check_time.as_ref(),
                 (None, wait) => wait.as_ref().and_then(|wait| wait.next_check_time.as_ref()),
             };
@@ -156,11 +157,12 @@ fn node_delay(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration
         (Some(NodeStep::Soaking), None) => {
             let required = i64::from(spec.rollout.min_ready_seconds.unwrap_or_default());
             let end = entry
+                .internal
                 .soak
                 .as_ref()
                 .map(|soak| soak.since.0.as_second() + required);
             let end = end.and_then(|end| Timestamp::from_second(end).ok());
-            let next = match &entry.workloads {
+            let next = match &entry.internal.workloads {
                 Some(wait) => wait.next_check_time.as_ref().map(|time| time.0),
                 None => end,
             };

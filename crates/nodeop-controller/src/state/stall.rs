@@ -27,10 +27,10 @@ pub(crate) fn observe(
 ) {
     let pods = i64::try_from(pods).unwrap_or(i64::MAX);
     let schedulable_nodes = count_schedulable(nodes);
-    entry.stall.take_if(|stall| {
+    entry.internal.stall.take_if(|stall| {
         stall.pods != pods || stall.schedulable_nodes != schedulable_nodes || stall.since.0 > now
     });
-    entry.stall.get_or_insert(Stall {
+    entry.internal.stall.get_or_insert(Stall {
         since: Time(now),
         pods,
         schedulable_nodes,
@@ -39,9 +39,13 @@ pub(crate) fn observe(
 
 /// Returns for how long nothing has changed for the node.
 pub(crate) fn duration(entry: &NodeStatus, now: Timestamp) -> SignedDuration {
-    entry.stall.as_ref().map_or(SignedDuration::ZERO, |stall| {
-        now.duration_since(stall.since.0)
-    })
+    entry
+        .internal
+        .stall
+        .as_ref()
+        .map_or(SignedDuration::ZERO, |stall| {
+            now.duration_since(stall.since.0)
+        })
 }
 
 /// Returns `true` if nothing has changed for the node for a while.
@@ -55,7 +59,11 @@ pub(crate) fn is_still_stalled(
     nodes: &BTreeMap<String, Arc<Node>>,
     now: Timestamp,
 ) -> bool {
-    let observed = entry.stall.as_ref().map(|stall| stall.schedulable_nodes);
+    let observed = entry
+        .internal
+        .stall
+        .as_ref()
+        .map(|stall| stall.schedulable_nodes);
     is_stalled(entry, now) && observed == Some(count_schedulable(nodes))
 }
 

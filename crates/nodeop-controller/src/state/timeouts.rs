@@ -342,7 +342,7 @@ impl Timeouts<'_> {
 
     /// Returns the seconds on a timer.
     pub(crate) fn elapsed(&self, entry: &NodeStatus, timer: Timer, now: Timestamp) -> i64 {
-        let Some(timers) = &entry.timers else {
+        let Some(timers) = &entry.internal.timers else {
             return 0;
         };
         let saved = timers.elapsed_seconds.get(timer.as_ref());
@@ -367,7 +367,7 @@ impl Timeouts<'_> {
         // An edit may shorten the reboot timeout, but the node must not time out while its reboot
         // Pod may still act.
         if timer == Timer::Reboot
-            && let Some(not_after) = &entry.reboot_not_after
+            && let Some(not_after) = &entry.internal.reboot_not_after
         {
             let pod_seconds = not_after.0.as_second() - now.as_second();
             return Some(remaining.max(pod_seconds));
@@ -388,7 +388,7 @@ impl Timeouts<'_> {
         }
         restart(entry, timer, now);
         if seconds > 0 {
-            let timers = entry.timers.get_or_insert_with(|| Timers {
+            let timers = entry.internal.timers.get_or_insert_with(|| Timers {
                 running: None,
                 updated: Time(after(now, 0).unwrap_or(now)),
                 elapsed_seconds: [].into(),
@@ -451,15 +451,15 @@ impl Timeouts<'_> {
             return;
         };
         if step_before.map(first_step_of_loop) != Some(first_step_of_loop(step)) {
-            entry.timers = None;
+            entry.internal.timers = None;
         }
         let timer = match self.for_wait(step, WaitReason::recorded_in(entry)) {
             Timeout::Deadline(timer, ..) => Some(timer),
             Timeout::Requested | Timeout::Queued => None,
         };
-        entry.timers = self.switch_timer(entry.timers.take(), timer, now);
+        entry.internal.timers = self.switch_timer(entry.internal.timers.take(), timer, now);
         if step == NodeStep::Rebooting && step_before != entry.step {
-            entry.reboot_not_after = Some(Time(self.reboot_not_after(entry, now)));
+            entry.internal.reboot_not_after = Some(Time(self.reboot_not_after(entry, now)));
         }
         let remaining = self.remaining(entry, WaitReason::recorded_in(entry), now);
         let deadline = match remaining {
@@ -530,7 +530,7 @@ pub(crate) fn min_ready(spec: &NodeOpSpec) -> SignedDuration {
 /// Resets the pull and check timers for a preflight that runs again. The timer for a node that is
 /// not Ready keeps its seconds, so a node that keeps rebooting still times out.
 pub(crate) fn restart_preflight(entry: &mut NodeStatus) {
-    if let Some(timers) = &mut entry.timers {
+    if let Some(timers) = &mut entry.internal.timers {
         for timer in [Timer::Pull, Timer::Check] {
             timers.elapsed_seconds.remove(timer.as_ref());
         }
@@ -549,7 +549,7 @@ pub(crate) fn restart_soak(entry: &mut NodeStatus, now: Timestamp) {
 }
 
 fn restart(entry: &mut NodeStatus, timer: Timer, now: Timestamp) {
-    if let Some(timers) = &mut entry.timers {
+    if let Some(timers) = &mut entry.internal.timers {
         timers.elapsed_seconds.remove(timer.as_ref());
         if timers.running.as_deref() == Some(timer.as_ref()) {
             timers.updated = Time(after(now, 0).unwrap_or(now));

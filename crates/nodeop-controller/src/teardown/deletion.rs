@@ -235,7 +235,7 @@ fn reboot_deadline(node_op: &NodeOp, entry: &NodeStatus, deleted: Timestamp) -> 
 }
 
 fn may_be_rebooting(node: &Node, entry: &NodeStatus, now: Timestamp) -> bool {
-    let not_after = entry.reboot_not_after.as_ref();
+    let not_after = entry.internal.reboot_not_after.as_ref();
     let would_be_down = not_after.is_none_or(|time| now.duration_since(time.0) >= MAX_REPORT_DELAY);
     entry.step == Some(NodeStep::Rebooting)
         && !has_rebooted(node, entry)

@@ -133,11 +133,11 @@ pub(crate) async fn fail_suspects(
         let next_step = next_step(pass.node_op, &name, &entry, about_pod);
         let message = sentences([&cause, state, &next_step]);
         if pass.node_op.purpose() == Purpose::Install {
-            entry.failure = Some(entry::failure(&cause));
+            entry.internal.failure = Some(entry::failure(&cause));
         }
         entry.state = Some(NodeState::Unverified);
-        entry.watched_until = None;
-        entry.node_uid = node.uid();
+        entry.internal.watched_until = None;
+        entry.internal.node_uid = node.uid();
         entry.role.get_or_insert(role_of(&node));
         entry::apply(
             &mut entry,

@@ -48,6 +48,7 @@ pub(crate) fn hold_second_wave(
 ) -> bool {
     are_awaited(pass, node)
         && !entry
+            .internal
             .replacements
             .as_ref()
             .is_some_and(releases_second_wave)
@@ -63,7 +64,7 @@ pub(crate) async fn advance(
     drain: DrainState,
 ) -> Result<Outcome> {
     if !are_awaited(pass, node) {
-        entry.replacements = None;
+        entry.internal.replacements = None;
         return Ok(Outcome::Proceed);
     }
     if let Some(message) = poll(pass, node, entry, drain).await? {
@@ -133,7 +134,7 @@ fn situation<'a>(
         out_of_service: pass
             .recorded_entries()
             .filter(|other| other.step.is_some_and(NodeStep::is_out_of_service))
-            .map(|other| other.claim_time.clone())
+            .map(|other| other.internal.claim_time.clone())
             .collect(),
         next_repair: pass.next_repair.as_deref(),
         now: pass.now,
@@ -143,7 +144,7 @@ fn situation<'a>(
 fn load(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> Wait {
     let timeouts = pass.timeouts(name(node), entry.step);
     Wait {
-        state: entry.replacements.clone().unwrap_or_default(),
+        state: entry.internal.replacements.clone().unwrap_or_default(),
         timer: WaitTimer::from_entry(&timeouts, entry, Timer::Replacements, pass.now),
     }
 }
@@ -152,7 +153,7 @@ fn store(pass: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus, wait:
     let timeouts = pass.timeouts(name(node), entry.step);
     let seconds = wait.timer.elapsed_seconds;
     timeouts.set_elapsed(entry, Timer::Replacements, seconds, pass.now);
-    entry.replacements = Some(wait.state);
+    entry.internal.replacements = Some(wait.state);
 }
 
 async fn count(

@@ -27,7 +27,7 @@ use crate::state::timeouts::{Timer, min_ready, restart_soak};
 pub(crate) fn await_workloads(pass: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus) {
     let timeouts = pass.timeouts(name(node), entry.step);
     timeouts.set_elapsed(entry, Timer::Workloads, 0, pass.now);
-    entry.workloads = Some(WorkloadWait::default());
+    entry.internal.workloads = Some(WorkloadWait::default());
 }
 
 /// Uncordons the node, and waits until it and its workloads have been Ready for `minReadySeconds`
@@ -39,12 +39,13 @@ pub(crate) async fn soaking(
     verify_output: String,
 ) -> Result<StepVerdict> {
     let spec = &pass.node_op.spec;
-    let is_first = entry.soak.is_none() && entry.reason != Some(NodeReason::WorkloadsNotReady);
+    let is_first =
+        entry.internal.soak.is_none() && entry.reason != Some(NodeReason::WorkloadsNotReady);
     if spec.disrupts() && (is_first || cordoned_by(node).is_some()) {
         claims::uncordon(pass.context, name(node), &pass.owner).await?;
     }
     if spec.rollout.workload_timeout() == 0 {
-        entry.workloads = None;
+        entry.internal.workloads = None;
     }
     restart_after_outage(pass, node, entry);
     if readiness(node).is_ok()
@@ -64,7 +65,7 @@ fn continue_soak(
     verify_output: String,
     now: Timestamp,
 ) -> StepOutcome {
-    let soak = entry.soak.get_or_insert_with(|| Soak {
+    let soak = entry.internal.soak.get_or_insert_with(|| Soak {
         since: Time(now),
         ready_transition_time: readiness_since(node).map(Time),
     });
@@ -73,6 +74,7 @@ fn continue_soak(
         return StepOutcome::Wait(WaitReason::NodeNotReady, message);
     }
     let awaits_check = entry
+        .internal
         .workloads
         .as_ref()
         .is_some_and(|wait| wait.next_check_time.is_some());
@@ -89,6 +91,7 @@ fn restart_after_outage(pass: &ReconcileContext<'_>, node: &Node, entry: &mut No
     // The node's clock may be wrong, so its time is only compared with its own earlier value.
     let transition = readiness_since(node).map(Time);
     let ended = entry
+        .internal
         .soak
         .take_if(|soak| has_recovered || soak.ready_transition_time != transition);
     if ended.is_some()
@@ -174,7 +177,7 @@ async fn act(
                     .first()
                     .map(|missing| StepVerdict::Own(waiting_for(missing))));
             }
-            entry.workloads = None;
+            entry.internal.workloads = None;
             let explanation = format!("They are checked again after the repair of {other}.");
             StepVerdict::Own(not_back(entry, &explanation))
         }
@@ -203,20 +206,20 @@ fn cluster<'a>(pass: &'a ReconcileContext<'_>) -> Cluster<'a> {
 fn load(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> Option<Wait> {
     let timeouts = pass.timeouts(name(node), entry.step);
     Some(Wait {
-        state: entry.workloads.clone()?,
+        state: entry.internal.workloads.clone()?,
         timer: WaitTimer::from_entry(&timeouts, entry, Timer::Workloads, pass.now),
-        soak_start: entry.soak.as_ref().map(|soak| soak.since.0),
+        soak_start: entry.internal.soak.as_ref().map(|soak| soak.since.0),
     })
 }
 
 fn store(pass: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus, wait: Wait) {
-    if wait.soak_start.is_none() && entry.soak.take().is_some() {
+    if wait.soak_start.is_none() && entry.internal.soak.take().is_some() {
         restart_soak(entry, pass.now);
     }
     let timeouts = pass.timeouts(name(node), entry.step);
     let seconds = wait.timer.elapsed_seconds;
     timeouts.set_elapsed(entry, Timer::Workloads, seconds, pass.now);
-    entry.workloads = Some(wait.state);
+    entry.internal.workloads = Some(wait.state);
 }
 
 fn waiting_for(missing: &MissingReplicas) -> StepOutcome {

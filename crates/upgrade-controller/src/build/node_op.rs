@@ -41,7 +41,7 @@ pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
             include_nodes.push(node);
         } else if !entry.is_inherited() {
             // Exclude by UID, so that a Node that registers again under this name counts as new.
-            exclude_nodes.push(match entry.node_uid {
+            exclude_nodes.push(match entry.internal.node_uid {
                 Some(uid) if upgrade.spec.rollout.include_new_nodes => uid,
                 _ => node,
             });

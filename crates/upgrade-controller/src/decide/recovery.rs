@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use api_types::conditions::{Reason, types};
-use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus, ResolvedImage};
+use api_types::nodeop::{InternalStatus, NodeOp, NodePhase, NodeReason, NodeStatus, ResolvedImage};
 use api_types::nodeopupgrade::{FollowUpStatus, NodeOpUpgradeStatus, UpgradePhase};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -120,14 +120,21 @@ fn remaining_nodes(
 ) -> BTreeMap<String, NodeStatus> {
     let is_remaining = |(name, entry): &(&String, &NodeStatus)| {
         let is_done = recovery.nodes.get(*name).is_some_and(|node| {
-            let uids = node.node_uid.as_ref().zip(entry.node_uid.as_ref());
+            let uids = node
+                .internal
+                .node_uid
+                .as_ref()
+                .zip(entry.internal.node_uid.as_ref());
             node.phase == NodePhase::Completed && uids.is_none_or(|(then, now)| then == now)
         });
         may_run_image(entry) && !is_done
     };
     let pending = |(name, entry): (&String, &NodeStatus)| {
         let node = NodeStatus {
-            node_uid: entry.node_uid.clone(),
+            internal: InternalStatus {
+                node_uid: entry.internal.node_uid.clone(),
+                ..InternalStatus::default()
+            },
             ..NodeStatus::default()
         };
         (name.clone(), node)
@@ -166,7 +173,10 @@ pub(super) fn mirror(recovery: &mut FollowUpStatus, node_op: &NodeOp) {
         let entry = reported.node_statuses.get(name).unwrap_or(&without_entry);
         if let Some(node) = recovery.nodes.get_mut(name) {
             *node = NodeStatus {
-                node_uid: node.node_uid.take(),
+                internal: InternalStatus {
+                    node_uid: node.internal.node_uid.take(),
+                    ..InternalStatus::default()
+                },
                 ..FollowUpStatus::entry(entry)
             };
         }

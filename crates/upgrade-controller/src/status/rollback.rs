@@ -168,7 +168,7 @@ fn remaining_damage(rollback: &NodeStatus) -> Option<String> {
 /// Returns the cause of a node's failure, without a full stop. Status compaction leaves only a
 /// reason.
 fn failure(entry: &NodeStatus) -> &str {
-    let failure = entry.failure.as_deref().or(entry.cause());
+    let failure = entry.internal.failure.as_deref().or(entry.cause());
     failure.unwrap_or_default().trim_end_matches('.')
 }
 

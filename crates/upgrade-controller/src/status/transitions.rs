@@ -143,7 +143,7 @@ fn fallbacks<'a>(
             has_fallen_back(entry) && !before.node_statuses.get(*name).is_some_and(has_fallen_back)
         })
         .map(|(name, entry)| {
-            let failure = entry.failure.as_deref().unwrap_or_default();
+            let failure = entry.internal.failure.as_deref().unwrap_or_default();
             let note = format!("{name} has fallen back to its previous image. {failure}");
             Report::warning("NodeFellBack", note).on_node(name)
         })

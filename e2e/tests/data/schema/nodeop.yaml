@@ -69,15 +69,16 @@
         lastUpdated: "2026-01-01T00:00:03Z"
         step: Rebooting
         since: "2026-01-01T00:00:02Z"
-        nodeUID: 4c4c4544-0000-1000-8000-000000000000
         role: ControlPlane
         deadline: "2026-01-01T00:30:02Z"
         warnings: [{reason: RebootRequestFailed, message: the host has no reboot command}]
-        timers: {running: reboot, updated: "2026-01-01T00:00:02Z", elapsedSeconds: {detach: 4}}
-        preflight: {bootID: boot-1, lastJobTime: "2025-12-31T00:00:00Z"}
-        claimTime: "2026-01-01T00:00:01Z"
-        rebootNotAfter: "2026-01-01T00:10:02Z"
-        soak: {since: "2026-01-01T00:00:02Z", readyTransitionTime: "2026-01-01T00:00:01Z"}
+        internal:
+          nodeUID: 4c4c4544-0000-1000-8000-000000000000
+          timers: {running: reboot, updated: "2026-01-01T00:00:02Z", elapsedSeconds: {detach: 4}}
+          preflight: {bootID: boot-1, lastJobTime: "2025-12-31T00:00:00Z"}
+          claimTime: "2026-01-01T00:00:01Z"
+          rebootNotAfter: "2026-01-01T00:10:02Z"
+          soak: {since: "2026-01-01T00:00:02Z", readyTransitionTime: "2026-01-01T00:00:01Z"}
       node-c: {phase: Failed, reason: RebootTimedOut, state: Down, cordon: Operation}
 - case: a status as the Go operator writes it
   spec: {command: ["true"]}

@@ -340,7 +340,7 @@ impl Year {
         };
         let entries = node_op.status.iter().flat_map(|found| &found.node_statuses);
         for (node, entry) in entries {
-            let Some(timers) = &entry.timers else {
+            let Some(timers) = &entry.internal.timers else {
                 continue;
             };
             let waits_in_vain = |timer: &&str| match *timer {
@@ -351,9 +351,10 @@ impl Year {
             let Some(timer) = timers.running.as_deref().filter(waits_in_vain) else {
                 continue;
             };
+            let timers = json!({"elapsedSeconds": {timer: 3600}});
             let patch = Patch::Merge(json!({
                 "metadata": {"resourceVersion": node_op.resource_version()},
-                "status": {"nodeStatuses": {node: {"timers": {"elapsedSeconds": {timer: 3600}}}}},
+                "status": {"nodeStatuses": {node: {"internal": {"timers": timers}}}},
             }));
             let node_ops = self.world.api::<NodeOp>();
             let parameters = PatchParams::default();

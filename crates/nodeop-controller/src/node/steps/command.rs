@@ -119,7 +119,7 @@ async fn create_job(
         Creation::Failed(error) => return rejected(explain_rejection(pass, "Job", error)?),
     }
     entry.job_name = Some(name);
-    entry.boot_id = boot.map(str::to_owned);
+    entry.internal.boot_id = boot.map(str::to_owned);
     Ok(StepOutcome::Next(NodeStep::Running))
 }
 
@@ -190,14 +190,14 @@ async fn succeeded(
     let has_succeeded = |pod: &&Arc<Pod>| matches!(progress(pod), Progress::Succeeded(_));
     let pod = pods.iter().find(has_succeeded);
     entry.report = pod.and_then(|pod| pods::report(pod));
-    entry.watchdog_seconds = entry.report.as_deref().and_then(watchdog_seconds);
+    entry.internal.watchdog_seconds = entry.report.as_deref().and_then(watchdog_seconds);
     let warning = pod.and_then(|pod| pods::warning(pod));
     set_warning(entry, NodeReason::CommandWarning, warning.as_deref());
     if spec.reboot_on_success {
         // The reboot has to end the boot in which the command succeeded. That is the boot in which
         // it started, unless the Job may have repeated it in another one.
-        if entry.boot_id.is_none() || pass.node_op.spec.idempotent {
-            entry.boot_id = claims::read_boot_id(pass.context, &node.name_any()).await?;
+        if entry.internal.boot_id.is_none() || pass.node_op.spec.idempotent {
+            entry.internal.boot_id = claims::read_boot_id(pass.context, &node.name_any()).await?;
         }
         entry.reboot_status = Some(RebootStatus::Pending);
         Ok(StepOutcome::Next(NodeStep::AwaitingReboot))

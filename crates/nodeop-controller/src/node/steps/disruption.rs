@@ -52,7 +52,7 @@ pub(super) async fn draining(
             start_over(pass, &name, entry, None).await?,
         ));
     }
-    entry.yielded_to = None;
+    entry.internal.yielded_to = None;
     if only_awaits_replacements(pass, node, entry)
         && let Some(message) = replacements::poll(pass, node, entry, DrainState::Done).await?
     {
@@ -72,7 +72,7 @@ pub(super) async fn draining(
             ),
             // The drain may have evicted the admission webhook that has to admit the Job's Pod.
             Preparation::Pending(wait @ StepOutcome::Wait(WaitReason::PodRejected, _))
-                if entry.claim_time.is_some() =>
+                if entry.internal.claim_time.is_some() =>
             {
                 let held_up = DrainState::HeldUp;
                 (
@@ -110,7 +110,7 @@ pub(super) async fn draining(
 /// stopped. A claimed node continues, unless the operation has stopped and a node has failed after
 /// its command: the command itself may then be at fault.
 fn is_held_back(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
-    if entry.claim_time.is_none() {
+    if entry.internal.claim_time.is_none() {
         return pass.has_stopped || !pass.closed_gates.is_empty();
     }
     pass.has_stopped
@@ -123,7 +123,11 @@ fn is_held_back(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
 /// again before its replacements are Ready.
 fn only_awaits_replacements(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> bool {
     entry.reason == Some(NodeReason::WorkloadsNotReady)
-        && entry.replacements.as_ref().is_some_and(|wait| wait.drained)
+        && entry
+            .internal
+            .replacements
+            .as_ref()
+            .is_some_and(|wait| wait.drained)
         && pass.earlier_node.is_none()
         && is_cordoned(node)
         && !is_protected(node)
@@ -139,8 +143,8 @@ pub(super) async fn start_over(
     first: Option<String>,
 ) -> Result<StepOutcome> {
     let outcome = give_up_slot(pass, name, entry, NodeStep::Waiting).await?;
-    entry.yielded_to = first;
-    entry.timers = None;
+    entry.internal.yielded_to = first;
+    entry.internal.timers = None;
     Ok(outcome)
 }
 
@@ -165,7 +169,7 @@ pub(super) async fn satisfy_preconditions(
     for _ in 0..MAX_CHECKS {
         let unmet = match preconditions::check(pass, name, entry, action).await? {
             Check::Passed { node, kept_pods } => {
-                entry.claim_time.get_or_insert(Time(pass.now));
+                entry.internal.claim_time.get_or_insert(Time(pass.now));
                 if set_warning(entry, NodeReason::PodsKept, kept_pods.message().as_deref()) {
                     kept_pods.log();
                 }
@@ -289,7 +293,7 @@ async fn write_claim(
     };
     let owner = &pass.owner;
     if claims::claim(pass.context, node, owner, scheduling, record, verification).await? {
-        entry.claim_time.get_or_insert(Time(pass.now));
+        entry.internal.claim_time.get_or_insert(Time(pass.now));
         let others = other_nodes_not_ready(&pass.nodes, Some(&node.name_any()));
         set_warning(entry, NodeReason::OtherNodesNotReady, others.as_deref());
     }
@@ -369,10 +373,10 @@ async fn evict(
     plan: DrainPlan,
     action: NodeAction,
 ) -> Result<Drain> {
-    entry.claim_time.get_or_insert(Time(pass.now));
+    entry.internal.claim_time.get_or_insert(Time(pass.now));
     match plan.waiting_pods() {
         Some(pods) => stall::observe(entry, pods, &pass.nodes, pass.now),
-        None => entry.stall = None,
+        None => entry.internal.stall = None,
     }
     let is_draining = matches!(
         entry.reason,
@@ -396,7 +400,7 @@ async fn evict(
 /// Returns the outcome for a node that is in a new boot although it has no reboot Pod. It needs no
 /// further reboot, but nothing has verified it.
 pub(super) fn rebooted(entry: &mut NodeStatus) -> StepOutcome {
-    if entry.reboot_not_after.is_none() {
+    if entry.internal.reboot_not_after.is_none() {
         let message = "The node rebooted after its command, before the operation requested it.";
         set_warning(entry, NodeReason::Rebooted, Some(message));
     }
@@ -415,7 +419,7 @@ pub(super) async fn give_up_slot(
         let cordon = Cordon::RemoveOwn;
         claim::release(pass.context, name, &pass.owner, cordon, Ending::Interrupted).await?;
     }
-    entry.claim_time = None;
+    entry.internal.claim_time = None;
     set_warning(entry, NodeReason::PodsKept, None);
     set_warning(entry, NodeReason::OtherNodesNotReady, None);
     Ok(StepOutcome::Next(step))

@@ -41,7 +41,7 @@ pub(super) async fn skip_if_uncordoned(
     cached: &Node,
     entry: &mut NodeStatus,
 ) -> Result<Option<StepOutcome>> {
-    let is_unclaimed = entry.claim_time.is_none()
+    let is_unclaimed = entry.internal.claim_time.is_none()
         && matches!(
             entry.step,
             Some(NodeStep::Preflight | NodeStep::Waiting | NodeStep::Draining)

@@ -65,8 +65,9 @@ pub(super) async fn finish(
             set_warning(entry, NodeReason::PodsKept, None);
         }
         let capacity = capacity(pass, name, state);
-        let may_be_uncordoned =
-            entry.step == Some(NodeStep::Verifying) && entry.claim_time.is_some() && spec.cordons();
+        let may_be_uncordoned = entry.step == Some(NodeStep::Verifying)
+            && entry.internal.claim_time.is_some()
+            && spec.cordons();
         let is_automatic_rollback = pass.node_op.purpose() == Purpose::AutomaticRollback;
         let cordon = match cordon_after_failure(spec, entry.step, state, (*reason).into(), capacity)
         {
@@ -93,7 +94,7 @@ pub(super) async fn finish(
     if let Some(node) = node {
         update_marks(pass, node, entry, &outcome).await?;
     }
-    let was_cordoned = spec.cordons() && entry.claim_time.is_some() && node.is_some();
+    let was_cordoned = spec.cordons() && entry.internal.claim_time.is_some() && node.is_some();
     // A node that has never had a slot has no claim. It needs a release only if it has the cordon
     // of an earlier operation.
     if spec.disrupts() && (is_in_progress(entry) || node.is_some_and(is_cordoned)) {
@@ -118,7 +119,7 @@ pub(super) async fn finish(
     if let StepOutcome::Failed(_, cause) = &outcome
         && pass.node_op.purpose() == Purpose::Install
     {
-        entry.failure = entry
+        entry.internal.failure = entry
             .state
             .is_some_and(NodeState::is_changed)
             .then(|| failure(cause));

@@ -62,9 +62,9 @@ pub(super) async fn preflight(
         let timeouts = pass.timeouts(&name, entry.step);
         timeouts.record(entry, StepOutcome::InProgress, pass.now);
         restart_preflight(entry);
-        entry.preflight = Some(jobs.preflight_basis(node));
+        entry.internal.preflight = Some(jobs.preflight_basis(node));
     }
-    let basis = short_hash(&[&json!(entry.preflight).to_string()]);
+    let basis = short_hash(&[&json!(entry.internal.preflight).to_string()]);
     let mut pod = build_pod(pass, &name).await?;
     let annotations = pod.annotations_mut();
     annotations.insert(ANNOTATION_BASIS.to_owned(), basis.clone());
@@ -206,7 +206,7 @@ async fn follow_pod(
             if entry.is_up_to_date()
                 && marks::needs_verification(pass.context, pass.node_op, &name).await?
             {
-                entry.recheck = Some(Recheck::AfterFailure);
+                entry.internal.recheck = Some(Recheck::AfterFailure);
                 StepOutcome::Next(NodeStep::Verifying)
             } else {
                 set_warning(

@@ -38,10 +38,10 @@ pub(super) async fn awaiting_reboot(
         }
         Preparation::Pending(outcome) => return Ok(outcome),
     }
-    if entry.boot_id.is_none() {
-        entry.boot_id = claims::read_boot_id(pass.context, &name).await?;
+    if entry.internal.boot_id.is_none() {
+        entry.internal.boot_id = claims::read_boot_id(pass.context, &name).await?;
     }
-    if entry.boot_id.is_none() {
+    if entry.internal.boot_id.is_none() {
         let message = "The command succeeded. The reboot waits until the node reports its boot ID.";
         return Ok(StepOutcome::Wait(
             WaitReason::NodeNotReady,
@@ -113,7 +113,11 @@ fn rejoined_as<'a>(pass: &'a ReconcileContext<'_>, node: &Node) -> Option<&'a St
         return None;
     }
     let machine = system_uuid(node)?;
-    let claimed = pass.recorded_entry(&node.name_any())?.claim_time.clone();
+    let claimed = pass
+        .recorded_entry(&node.name_any())?
+        .internal
+        .claim_time
+        .clone();
     let not_before = claimed.max(node.creation_timestamp());
     pass.nodes
         .iter()
@@ -176,7 +180,7 @@ async fn create_reboot_pod(
         kept_pods.log();
         return prepare_again;
     }
-    let (Some(boot), Some(limit)) = (&entry.boot_id, limit(pass, entry)) else {
+    let (Some(boot), Some(limit)) = (&entry.internal.boot_id, limit(pass, entry)) else {
         // The deadline has passed. If the reboot timeout leaves room for a new one, go back a step,
         // which records it.
         let timeouts = pass.timeouts(&name, entry.step);
@@ -208,7 +212,7 @@ async fn create_reboot_pod(
 
 /// Returns the recorded deadline of the reboot Pod, unless it has passed.
 fn limit(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> Option<RebootDeadline> {
-    let not_after = entry.reboot_not_after.as_ref()?.0;
+    let not_after = entry.internal.reboot_not_after.as_ref()?.0;
     let seconds = not_after.as_second() - pass.now.as_second();
     (seconds > 0).then_some(RebootDeadline { not_after, seconds })
 }

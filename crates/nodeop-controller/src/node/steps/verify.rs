@@ -69,7 +69,7 @@ pub(super) async fn verifying(
         if spec.disrupts() {
             marks::keep_image(pass.context, node).await?;
         }
-        entry.verified_boot_id = boot.map(str::to_owned);
+        entry.internal.verified_boot_id = boot.map(str::to_owned);
     }
     if spec.verify.is_some()
         && let Some(report) = pods::report(&pod)
@@ -158,7 +158,7 @@ pub(super) async fn confirm(
     entry: &NodeStatus,
     success: StepOutcome,
 ) -> Result<StepOutcome> {
-    if entry.verified_boot_id.is_none() {
+    if entry.internal.verified_boot_id.is_none() {
         return Ok(success);
     }
     let live = claims::read_node(pass.context, &cached.name_any()).await?;

@@ -161,7 +161,7 @@ mod last_ready_pod {
         settle(&mut world).await;
         world.patch(
             NODE_OP,
-            json!({"status": {"nodeStatuses": {"a": {"claimTime": null}}}}),
+            json!({"status": {"nodeStatuses": {"a": {"internal": {"claimTime": null}}}}}),
         );
         run_for(&mut world, 20).await;
         assert!(exists(&world, "web-1"));

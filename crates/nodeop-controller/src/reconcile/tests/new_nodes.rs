@@ -81,7 +81,7 @@ async fn reused_node_name_gets_own_job() {
         NodePhase::Running,
         "the old Job does not count"
     );
-    assert_eq!(entry.node_uid.as_deref(), Some("a-2"));
+    assert_eq!(entry.internal.node_uid.as_deref(), Some("a-2"));
     assert_eq!(world.paths("/jobs/").len(), 2);
 }
 
@@ -128,7 +128,7 @@ async fn failures_of_deleted_nodes_still_count() {
     finish(&mut world, "a", "Failed").await;
     join(&mut world, "a", "a-3").await;
     world.reconcile_after(600).await;
-    assert_eq!(world.entry("a").node_uid.as_deref(), Some("a-2"));
+    assert_eq!(world.entry("a").internal.node_uid.as_deref(), Some("a-2"));
     assert_eq!(world.paths("/jobs/").len(), 2);
     assert_progressing(&world, Reason::NodeFailed, "deleted since: 1");
 }

@@ -73,8 +73,8 @@ async fn next_boot_mark_needs_claim_and_same_boot() {
         (ours, "Verifying", "boot-1", false),
     ] {
         let (world, node_op, node) = marked(claim);
-        let entry =
-            json!({"phase": "Running", "step": step, "bootID": boot, "nodeUID": node.uid()});
+        let entry = json!({"phase": "Running", "step": step,
+            "internal": {"bootID": boot, "nodeUID": node.uid()}});
         marks::set(world.context(), &node_op, "a", &parse(&entry))
             .await
             .unwrap();
@@ -112,7 +112,7 @@ async fn only_upgrades_heed_and_clear_unverified_mark() {
 async fn recheck_clears_uncached_mark() {
     let (world, node_op, mut cached) = marked(None);
     cached.metadata.annotations = None;
-    let entry = parse(&json!({"phase": "Running", "recheck": "AfterFailure"}));
+    let entry = parse(&json!({"phase": "Running", "internal": {"recheck": "AfterFailure"}}));
     marks::clear(world.context(), &node_op, &cached, &entry)
         .await
         .unwrap();

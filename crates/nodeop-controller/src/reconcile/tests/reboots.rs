@@ -124,7 +124,7 @@ async fn stale_boot_id_is_no_proof_of_reboot() {
     // The command has succeeded in this boot, which the reboot has to end.
     world.boot("a", "boot-2");
     world.reconcile().await.unwrap();
-    assert_eq!(world.entry("a").boot_id.unwrap(), "boot-2");
+    assert_eq!(world.entry("a").internal.boot_id.unwrap(), "boot-2");
     assert_eq!(world.entry("a").step, Some(NodeStep::Rebooting));
     world.boot("a", "boot-3");
     world.reconcile().await.unwrap();
@@ -155,7 +155,14 @@ async fn reboot_deadline_follows_fast_node_clock() {
         world.put(&format!("{leases}/a"), lease);
         world.end_jobs("Complete");
         world.reconcile().await.unwrap();
-        let not_after = world.entry("a").reboot_not_after.unwrap().0.as_second() + added;
+        let not_after = world
+            .entry("a")
+            .internal
+            .reboot_not_after
+            .unwrap()
+            .0
+            .as_second()
+            + added;
         let pod = world.get(&world.paths("-reboot")[0]);
         let arguments = &pod["spec"]["containers"][0]["args"];
         assert_eq!(arguments[3], format!("--not-after={not_after}"));

@@ -292,7 +292,7 @@ async fn replacement_wait_outlasts_drain_timeout() {
     let fields = json!({"drainOptions": {"timeoutSeconds": 300}});
     let mut world = failing_replacement(&fields, |_| {}).await;
     run_for(&mut world, 360).await;
-    assert_eq!(world.entry("b").stall, None);
+    assert_eq!(world.entry("b").internal.stall, None);
     assert!(!is_written(&world, "b"));
     set_pod_ready(&world, "web-1", true);
     complete(&mut world, "b").await;

@@ -110,7 +110,8 @@ async fn watch_ends_with_timeout_claim_or_deletion() {
 #[tokio::test(start_paused = true)]
 async fn pre_rollout_job_reruns_despite_inherited_results() {
     let mut world = upgrade(json!({"stopOnFailure": false}), &["a", "b"]);
-    let watched = json!({"phase": "Completed", "watchedUntil": "2020-01-01T00:00:00Z"});
+    let watched =
+        json!({"phase": "Completed", "internal": {"watchedUntil": "2020-01-01T00:00:00Z"}});
     world.patch(UPGRADE, json!({"status": {"nodeStatuses": {"a": watched}}}));
     world.patch(
         NODE_OP,
@@ -211,7 +212,7 @@ async fn node_without_reboot_is_not_watched() {
     world.reach("a", NodeStep::Running).await;
     world.end_jobs("Complete");
     world.reconcile().await.unwrap();
-    assert_eq!(world.entry("a").watched_until, None);
+    assert_eq!(world.entry("a").internal.watched_until, None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -229,7 +230,7 @@ async fn replaced_node_is_not_watched() {
 #[tokio::test(start_paused = true)]
 async fn results_of_unreadable_upgrade_still_count() {
     let mut world = upgrade(json!({}), &["a", "b"]);
-    let watched = json!({"phase": "Completed", "watchedUntil": world.now()});
+    let watched = json!({"phase": "Completed", "internal": {"watchedUntil": world.now()}});
     let unreadable = json!({"spec": {"image": 5}, "status": {"nodeStatuses": {"a": watched}}});
     world.patch(UPGRADE, unreadable);
     world.reconcile().await.unwrap();

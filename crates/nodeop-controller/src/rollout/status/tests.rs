@@ -256,7 +256,10 @@ fn message_shows_wait_if_all_nodes_wait() {
 fn start_time_is_recorded_once_at_first_node() {
     let mut node_op = node_op(&json!({"command": ["true"]}));
     let skipped = NodeStatus {
-        node_uid: None,
+        internal: InternalStatus {
+            node_uid: None,
+            ..skipped().internal
+        },
         ..skipped()
     };
     let choice = left(&["b"]);

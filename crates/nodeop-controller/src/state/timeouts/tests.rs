@@ -257,7 +257,7 @@ fn reboot_pod_deadline_leaves_time_to_boot() {
         let mut enter = |step, second| {
             case.timeouts()
                 .record(&mut entry, StepOutcome::Next(step), at(second));
-            entry.reboot_not_after.clone().unwrap().0
+            entry.internal.reboot_not_after.clone().unwrap().0
         };
         assert_eq!(enter(NodeStep::Rebooting, 0), at(limit));
         enter(NodeStep::AwaitingReboot, 30);
@@ -299,7 +299,7 @@ fn timer_at_zero_is_not_stored() {
     let mut entry = case.entry(NodeStep::Draining, &wait(WaitReason::Draining));
     let queued = wait(WaitReason::ControlPlaneBusy);
     case.timeouts().record(&mut entry, queued, at(0));
-    assert_eq!(entry.timers, None);
+    assert_eq!(entry.internal.timers, None);
 }
 
 #[test]

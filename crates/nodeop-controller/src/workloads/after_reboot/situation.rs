@@ -69,7 +69,7 @@ impl<'a> Cluster<'a> {
             capacity: self.capacity(node, entry, record),
             is_slower_node_away: self
                 .entries()
-                .any(|other| is_away(other) && other.claim_time <= entry.since),
+                .any(|other| is_away(other) && other.internal.claim_time <= entry.since),
             has_addons: waits_for_addons(self.node_op, node)
                 && record.ready.keys().any(Workload::is_addon),
             next_repair: self.next_repair_after(node, entry, record),
@@ -109,7 +109,7 @@ impl<'a> Cluster<'a> {
 
     fn capacity(&self, node: &Node, entry: &NodeStatus, record: &RecordedWorkloads) -> Capacity {
         // While this node is only verified again, no other node is reinstalled or rebooted.
-        let do_others_advance = entry.recheck.is_none();
+        let do_others_advance = entry.internal.recheck.is_none();
         let is_expected_back = |other: &Node| {
             // An inherited record may count Pods on any failed node, even one that this operation
             // does not select.
@@ -138,7 +138,7 @@ impl<'a> Cluster<'a> {
 /// Returns `true` if the reboot has followed a failure on this node. A retry reinstalls no node, so
 /// it is no repair, and does not wait for the other failed nodes to recover.
 fn is_repair(entry: &NodeStatus, record: &RecordedWorkloads) -> bool {
-    record.inherited && entry.recheck.is_none()
+    record.inherited && entry.internal.recheck.is_none()
 }
 
 /// Returns `true` if a node is running its command, rebooting or being verified. A node that waits

@@ -88,7 +88,7 @@ fn watched_node_is_inherited_unless_installation_changes() {
         let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
         fixture.edit(edit);
         fixture.reconcile();
-        let watched = "a: {phase: Completed, watchedUntil: 2026-01-01T00:00:00Z}";
+        let watched = "a: {phase: Completed, internal: {watchedUntil: 2026-01-01T00:00:00Z}}";
         fixture.report(REPLACED, watched);
         assert_eq!(fixture.reconcile(), "delete, create");
         assert_eq!(inherited(&fixture), expected);

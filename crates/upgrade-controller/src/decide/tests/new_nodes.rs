@@ -11,7 +11,7 @@ fn completed(spec: &str) -> Fixture {
     let mut fixture = Fixture::new(spec);
     fixture.upgrade.metadata.creation_timestamp = Some(Time(at(10)));
     fixture.reconcile();
-    fixture.report(COMPLETED, "a: {phase: Completed, nodeUID: a-1}");
+    fixture.report(COMPLETED, "a: {phase: Completed, internal: {nodeUID: a-1}}");
     fixture.reconcile();
     fixture
 }

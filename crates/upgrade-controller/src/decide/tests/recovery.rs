@@ -5,7 +5,7 @@ use api_types::nodeop::NodeOpSpec;
 use super::*;
 
 const BOTH: &str = "image: 'i:2'\nupgradeRecovery: true";
-const NODES: &str = "a: {phase: Completed, nodeUID: a-1}, \
+const NODES: &str = "a: {phase: Completed, internal: {nodeUID: a-1}}, \
     b: {phase: Completed, reason: Skipped, report: UpToDate v2}, \
     c: {phase: Completed, reason: Skipped, report: NewerVersion v3}";
 
@@ -184,9 +184,9 @@ fn deleted_recovery_node_op_fails_upgrade() {
 fn replaced_node_gets_recovery_system() {
     let mut fixture = started(&format!("{BOTH}\nincludeNewNodes: true"));
     fixture.report_recovery(COMPLETED, "a: {phase: Completed}, b: {phase: Completed}");
-    fixture.report(RUNNING, "a: {phase: Running, nodeUID: a-2}");
+    fixture.report(RUNNING, "a: {phase: Running, internal: {nodeUID: a-2}}");
     assert_eq!(fixture.reconcile(), "");
-    fixture.report(COMPLETED, "a: {phase: Completed, nodeUID: a-2}");
+    fixture.report(COMPLETED, "a: {phase: Completed, internal: {nodeUID: a-2}}");
     assert_eq!(fixture.reconcile(), "delete recovery, create recovery");
     assert_eq!(fixture.recovery_spec().include_nodes, ["a"]);
     assert_eq!(fixture.status().recovery.as_ref().unwrap().nodes.len(), 1);

@@ -8,7 +8,8 @@ pub(super) const SPEC: &str = "image: i\nrollbackOnFailure: true";
 /// Node `a` has the image and works. Node `b` has booted it and failed.
 pub(super) const B_FAILED: &str = "a: {phase: Completed}, b: {phase: Failed, \
     reason: DaemonSetNotReady, state: Unverified, rebootStatus: completed, cordon: Operation, \
-    failure: 'Not Ready: DaemonSet csi', message: 'Not Ready: DaemonSet csi. Roll it back.'}";
+    internal: {failure: 'Not Ready: DaemonSet csi'}, \
+    message: 'Not Ready: DaemonSet csi. Roll it back.'}";
 
 impl Fixture {
     pub(super) fn report_rollback(&mut self, conditions: [&str; 2], nodes: &str) -> String {
@@ -111,7 +112,7 @@ fn coming_rollback_replaces_advice() {
 #[test]
 fn fallback_is_not_described_as_further_rollback() {
     let nodes = "b: {phase: Failed, reason: VerifyFailed, report: FellBack v1, state: Unverified, \
-        rebootStatus: completed, failure: 'The node is back on v1.'}";
+        rebootStatus: completed, internal: {failure: 'The node is back on v1.'}}";
     let mut fixture = failed(SPEC, nodes);
     assert_eq!(fixture.reconcile(), "create rollback");
     let message = |fixture: &Fixture| fixture.status().node_statuses["b"].message.clone().unwrap();
