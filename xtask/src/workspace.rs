@@ -44,7 +44,7 @@ pub(crate) fn targets(package: &Package, kind: TargetKind) -> impl Iterator<Item
 impl Workspace {
     /// Runs `cargo metadata`.
     pub(crate) fn load() -> anyhow::Result<Self> {
-        // In the directory of a package, cargo would report that package as the only default member.
+        // In a package's directory, cargo would report that package as the only default member.
         let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.toml");
         let metadata = MetadataCommand::new()
             .manifest_path(manifest)

@@ -90,7 +90,7 @@ impl NextStep {
         match self {
             Self::Retry | Self::FollowCause | Self::Wait => None,
             Self::SetWorkingImage => Some("Set spec.image to a working image.".to_owned()),
-            // The advice of the rollback's NodeOp, such as to raise a timeout, starts no second one.
+            // The advice of its NodeOp, such as to raise a timeout, starts no second rollback.
             Self::RollBack => Some(format!(
                 "The rollback is not repeated. Run `kubectl kairos rollback {node}` unless you \
                  already have, and set spec.image to a working image."

@@ -178,7 +178,7 @@ pub(crate) fn cause_of_wait(entry: &NodeStatus) -> String {
         .to_owned()
 }
 
-/// Returns `InternalStatus::failure` for the cause of a failure: the cause without its next step, and
+/// Returns `internal.failure` for the cause of a failure: the cause without its next step, and
 /// short enough to leave room in a message for what becomes of the node.
 pub(crate) fn failure(cause: &str) -> String {
     let result = StepResult {

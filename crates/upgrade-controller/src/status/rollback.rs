@@ -63,8 +63,8 @@ fn describe_fallback(name: &str, entry: &NodeStatus) -> String {
         .unwrap_or_default()
 }
 
-/// Copies the fallbacks of failed nodes and their messages from the NodeOp, which follows them after
-/// it has finished.
+/// Copies the fallbacks of failed nodes and their messages from the NodeOp, which follows them
+/// after it has finished.
 pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeOp) {
     let Some(reported) = &node_op.status else {
         return;

@@ -28,7 +28,7 @@ pub(crate) struct Sample {
     failed: usize,
 }
 
-/// Sends requests while `work` runs, and returns its result and how they went. Fails if `work` fails.
+/// Sends requests while `work` runs, and returns its result and how they went.
 pub(crate) async fn sample<T>(
     cluster: &Cluster,
     work: impl Future<Output = anyhow::Result<T>>,

@@ -81,8 +81,8 @@ async fn fail_and_repair(
         "A bad release undoes itself",
         &format!(
             "{BAD} boots, but the application web crashes on it. The upgrade stops at the first \
-             worker,\nand the operator rolls that node back. A client sends requests to web all the \
-             time."
+             worker,\nand the operator rolls that node back. A client sends requests to web all \
+             the time."
         ),
     );
     shell.run(MANIFEST).await?;
