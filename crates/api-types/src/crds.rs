@@ -42,20 +42,32 @@ pub fn described() -> Vec<CustomResourceDefinition> {
 /// spend most of its time validating every entry on every status write. Only controllers write
 /// them.
 fn replace_entry_schema(schema: &mut JSONSchemaProps) {
-    let status = property(schema, "status");
-    let Some(entries) = status.and_then(|status| property(status, "nodeStatuses")) else {
+    let Some(status) = property(schema, "status") else {
         return;
     };
-    let Some(JSONSchemaPropsOrBool::Schema(entry)) = entries.additional_properties.take() else {
+    for follow_up in ["recovery", "rollback"] {
+        if let Some(nodes) = property(status, follow_up).and_then(|found| property(found, "nodes"))
+        {
+            take_entry_schema(nodes);
+        }
+    }
+    let Some(entries) = property(status, "nodeStatuses") else {
         return;
     };
-    entries.x_kubernetes_preserve_unknown_fields = Some(true);
+    let Some(JSONSchemaPropsOrBool::Schema(entry)) = take_entry_schema(entries) else {
+        return;
+    };
     let description = entries.description.get_or_insert_default();
     description.push_str(" Each entry has:");
     for (name, field) in entry.properties.iter().flatten() {
         let text = field.description.as_deref().unwrap_or_default();
         description.extend(["\n\n", name, ": ", text]);
     }
+}
+
+fn take_entry_schema(entries: &mut JSONSchemaProps) -> Option<JSONSchemaPropsOrBool> {
+    entries.x_kubernetes_preserve_unknown_fields = Some(true);
+    entries.additional_properties.take()
 }
 
 /// Adds to a field's description what `kubectl explain` omits: it shows the type of an
