@@ -2,7 +2,7 @@ apiVersion: operator.kairos.io/v1alpha1
 kind: NodeOpUpgrade
 metadata: {name: kairos, namespace: default}
 spec:
-  # This is the image of the demo. Set one with the Kubernetes version of your cluster.
+  # Set an image with the Kubernetes version of your cluster.
   image: quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1
   nodeSelector:
     matchLabels: {kairos.io/managed: "true"}  # the node labeller sets it on Kairos nodes
