@@ -28,7 +28,7 @@ pub(crate) use cause::common_wait;
 pub use cause::{held_up_nodes, main_failure};
 pub use check::{PreflightCommand, VerifyCommand};
 pub use drain::DrainOptions;
-pub use failed_node::{FailedNode, FailedState, NextStep};
+pub use failed_node::{FailedNode, FailedState, NextStep, should_retry};
 pub use fallback::{FallbackPhase, NodeFallback};
 pub use image::{ImageSource, PendingLookup, ResolvedImage};
 pub use inputs::{InputMount, InputVolume, Inputs};

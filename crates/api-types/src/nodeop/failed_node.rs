@@ -5,6 +5,9 @@
 //! again. Both controllers, the plugin and the automatic updates have to agree on that, so they all
 //! ask [`FailedNode::assess`]. It reads only typed fields that survive status compaction.
 
+use std::collections::BTreeMap;
+
+use super::cause::main_failure;
 use super::fallback::FallbackPhase;
 use super::status::{NodePhase, NodeState, NodeStatus, RebootStatus};
 
@@ -83,6 +86,22 @@ impl FailedNode {
     }
 }
 
+/// Returns `true` if a retry is the next step for a failed operation. A retry reaches all failed
+/// nodes, so it is not if any of them has left the image. `rollback` is `status.rollback.nodes`.
+pub fn should_retry(
+    nodes: &BTreeMap<String, NodeStatus>,
+    rollback: Option<&BTreeMap<String, NodeStatus>>,
+) -> bool {
+    let next_step = |(name, entry): (&String, &NodeStatus)| {
+        FailedNode::assess(entry, rollback.and_then(|nodes| nodes.get(name))).next_step
+    };
+    main_failure(nodes).is_none_or(|node| next_step(node) == NextStep::Retry)
+        && nodes
+            .iter()
+            .filter(|(_, entry)| entry.phase == NodePhase::Failed)
+            .all(|node| matches!(next_step(node), NextStep::Retry | NextStep::FollowCause))
+}
+
 impl NextStep {
     /// Returns the advice for the message of this node. `None` if the cause has the advice, or if
     /// it concerns the whole operation, as a retry does.
@@ -133,6 +152,21 @@ mod tests {
         ] {
             assert_eq!(assess(entry, Value::Null), expected);
         }
+    }
+
+    #[test]
+    fn return_of_any_node_ends_advice_to_retry() {
+        let parse = |nodes: Value| serde_json::from_value(nodes).unwrap();
+        let nodes = |fallback: &str| {
+            parse(json!({
+                "a": {"phase": "Failed", "state": "Down"},
+                "b": {"phase": "Failed", "state": "Unverified", "fallback": {"phase": fallback}},
+            }))
+        };
+        let rollback = parse(json!({"b": {"phase": "Completed"}}));
+        assert!(should_retry(&nodes("Cancelled"), None));
+        assert!(!should_retry(&nodes("Cancelled"), Some(&rollback)));
+        assert!(!should_retry(&nodes("Completed"), None));
     }
 
     #[test]

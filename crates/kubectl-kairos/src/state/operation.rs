@@ -7,7 +7,7 @@ use api_types::attention::Attention;
 use api_types::conditions::{Reason, has_finished, types};
 use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
-    NextStep, NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, main_failure,
+    NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, should_retry,
 };
 use api_types::nodeopupgrade::{
     Deferral, FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase,
@@ -204,10 +204,13 @@ impl Operation {
             return Some(self.message().to_owned());
         }
         // If a retry cannot help, give no advice: the node's message names the edit that can.
-        let is_retryable = main_failure(&self.status.node_statuses)
-            .and_then(|(name, _)| self.status.failed_node(name))
-            .is_none_or(|node| node.next_step == NextStep::Retry);
-        is_retryable.then(|| format!("Once the cause is fixed, run {retry}."))
+        let rollback = self
+            .status
+            .rollback
+            .as_ref()
+            .map(|rollback| &rollback.nodes);
+        should_retry(&self.status.node_statuses, rollback)
+            .then(|| format!("Once the cause is fixed, run {retry}."))
     }
 
     pub(crate) fn is_finished(&self) -> bool {

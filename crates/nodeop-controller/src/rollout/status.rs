@@ -9,8 +9,8 @@ use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, ty
 use api_types::finished::{Finished, OperationResult};
 use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
-    FailedNode, InternalStatus, NextStep, NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase,
-    NodeReason, NodeStatus, NodeStep, Phase, held_up_nodes, main_failure,
+    InternalStatus, NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeReason,
+    NodeStatus, NodeStep, Phase, held_up_nodes, main_failure, should_retry,
 };
 use api_types::rollout::RolloutStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -477,9 +477,7 @@ fn final_summary(
         left => format!(", and {left} nodes were not started"),
     };
     let (reason, why) = why_stopped(selection);
-    let is_retryable = main_failure(entries)
-        .is_none_or(|(_, entry)| FailedNode::assess(entry, None).next_step == NextStep::Retry);
-    let retry = if is_retryable && !is_replaced {
+    let retry = if should_retry(entries, None) && !is_replaced {
         format!(" To retry, run `{}`.", retry_command(node_op))
     } else {
         String::new()
