@@ -83,7 +83,7 @@ async fn follow_fallbacks(context: &Context, node_op: &NodeOp) -> Result<Option<
     }
     if status::is_terminal(node_op) {
         let selection = with_view(context, node_op, selection::select).unwrap_or_default();
-        status::refresh_message(node_op, &mut after, &selection);
+        status::refresh_message(node_op, &mut after, selection);
     }
     Ok(Some(after))
 }

@@ -251,10 +251,21 @@ pub(crate) fn block(
 
 /// Renders the message of a finished operation again, because a failed node has changed since. The
 /// phase, the reasons and the counts stay.
-pub(crate) fn refresh_message(node_op: &NodeOp, status: &mut NodeOpStatus, selection: &Selection) {
+pub(crate) fn refresh_message(
+    node_op: &NodeOp,
+    status: &mut NodeOpStatus,
+    mut selection: Selection,
+) {
     let counts = status.summary.clone().unwrap_or_default();
-    let summary = final_summary(node_op, &status.node_statuses, selection, &counts);
-    let message = summary.message + &fallen_back(selection);
+    // Nodes may have been relabeled since, and the message has to agree with the counts.
+    let not_started = status.rollout.clone().unwrap_or_default().not_started;
+    if signed(not_started.len()) == counts.pending {
+        (selection.protected, selection.pending) = not_started
+            .into_iter()
+            .partition(|name| selection.protected.contains(name));
+    }
+    let summary = final_summary(node_op, &status.node_statuses, &selection, &counts);
+    let message = summary.message + &fallen_back(&selection);
     for condition in &mut status.conditions {
         condition.message = one_line(&message, MAX_CONDITION_BYTES);
     }

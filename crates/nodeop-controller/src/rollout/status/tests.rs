@@ -402,3 +402,28 @@ fn common_version_needs_all_nodes_up_to_date() {
         assert_eq!(common_version(&crate::testing::parse(&entries)), expected);
     }
 }
+
+#[test]
+fn refreshed_message_ignores_relabeled_nodes() {
+    let mut node_op = node_op(&json!({"command": ["true"]}));
+    node_op
+        .labels_mut()
+        .insert(LABEL_NODEOPUPGRADE.to_owned(), "up".to_owned());
+    let stopped = |pending: &[&str]| Selection {
+        stop: Some(Stop::Failure),
+        ..left(pending)
+    };
+    let entries = [("a".to_owned(), failed("No network."))].into();
+    let before = next(
+        &node_op,
+        entries,
+        &stopped(&["b"]),
+        RolloutStatus::default(),
+        at(0),
+    );
+    for pending in [&["b", "c", "d"][..], &[]] {
+        let mut after = before.clone();
+        refresh_message(&node_op, &mut after, stopped(pending));
+        assert_eq!(after, before);
+    }
+}
