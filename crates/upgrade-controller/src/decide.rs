@@ -55,15 +55,16 @@ pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
         return Plan::update(restore::status(upgrade, end, now), Then::DecideAgain);
     }
     let node_op = observed.node_op.filter(|node_op| is_own(node_op, upgrade));
-    if let Some(node_op) = node_op
-        && !needs_new_node_op(upgrade)
-    {
-        status::follow_fallbacks(&mut before, node_op);
-    }
+    let has_new_fallback = !needs_new_node_op(upgrade)
+        && node_op.is_some_and(|node_op| status::follow_fallbacks(&mut before, node_op));
     match decide_attempt(observed, node_op, before, now) {
-        Plan::UpdateStatus(status, then)
+        Plan::UpdateStatus(mut status, then)
             if then != Then::DecideAgain && !needs_new_node_op(upgrade) =>
         {
+            // A finished upgrade otherwise keeps its conditions.
+            if has_new_fallback {
+                status::copy_message_to_conditions(&mut status);
+            }
             rollback::follow(observed, *status, then, now)
         }
         plan => plan,

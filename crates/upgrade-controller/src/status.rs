@@ -25,7 +25,9 @@ use operator_runtime::text::one_line;
 
 pub(crate) use after_last_node::with_after_last_node;
 pub(crate) use coverage::{Results, with_coverage};
-pub(crate) use rollback::{follow_fallbacks, may_have_booted_image, with_rollback};
+pub(crate) use rollback::{
+    copy_message_to_conditions, follow_fallbacks, may_have_booted_image, with_rollback,
+};
 pub(crate) use transitions::{Report, reports};
 
 /// Maximum length of a condition's message, in bytes.

@@ -64,11 +64,12 @@ fn describe_fallback(name: &str, entry: &NodeStatus) -> String {
 }
 
 /// Copies the fallbacks of failed nodes and their messages from the NodeOp, which follows them
-/// after it has finished.
-pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeOp) {
+/// after it has finished. Returns `true` if a fallback has changed.
+pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeOp) -> bool {
     let Some(reported) = &node_op.status else {
-        return;
+        return false;
     };
+    let mut has_changed = false;
     for (name, current) in &reported.node_statuses {
         let Some(entry) = status.node_statuses.get_mut(name) else {
             continue;
@@ -79,10 +80,16 @@ pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeO
         entry.fallback.clone_from(&current.fallback);
         entry.message.clone_from(&current.message);
         status.message.clone_from(&reported.message);
-        let message = reported.message.as_deref().unwrap_or_default();
-        for condition in &mut status.conditions {
-            condition.message = one_line(message, MAX_CONDITION_MESSAGE_BYTES);
-        }
+        has_changed = true;
+    }
+    has_changed
+}
+
+/// Gives all conditions the message of the status.
+pub(crate) fn copy_message_to_conditions(status: &mut NodeOpUpgradeStatus) {
+    let message = status.message.as_deref().unwrap_or_default();
+    for condition in &mut status.conditions {
+        condition.message = one_line(message, MAX_CONDITION_MESSAGE_BYTES);
     }
 }
 

@@ -404,3 +404,23 @@ fn finished_upgrade_follows_fallback() {
     assert_eq!(entry.message.as_deref(), Some("It has fallen back."));
     assert_eq!(fixture.message(), "b: It has fallen back.");
 }
+
+#[test]
+fn conditions_explain_held_edit_after_fallback() {
+    let entry = |phase: &str| {
+        format!(
+            "b: {{phase: Failed, state: Unverified, message: Fallback {phase}, \
+             fallback: {{phase: {phase}}}}}"
+        )
+    };
+    let mut fixture = failed("image: i", &entry("Pending"));
+    fixture.reconcile();
+    fixture.edit("image: i\ndebug: true");
+    fixture.reconcile();
+    fixture.report(FAILED, &entry("Completed"));
+    fixture.reconcile();
+    let ready = conditions::find(&fixture.status().conditions, "Ready").unwrap();
+    for part in ["waits for a retry", "Fallback Completed"] {
+        assert!(ready.message.contains(part), "{}", ready.message);
+    }
+}
