@@ -26,8 +26,7 @@ use self::known_limit::KnownLimitation;
 pub use self::reference::Verdict;
 pub use self::unattended::{Morning, Release, Rollback, unattended};
 use crate::run::Controllers;
-use crate::script::FIRST_OPERATION;
-use crate::time::Seconds;
+use crate::time::{FIRST_OPERATION, Seconds};
 use crate::world::World;
 
 /// The image of an upgrade.

@@ -22,7 +22,7 @@ use crate::state::pod::Purpose;
 use crate::state::processes::Controller;
 use crate::state::workload::Profile;
 use crate::store::{Kind, Object};
-use crate::time::Seconds;
+use crate::time::{FIRST_OPERATION, Seconds};
 use crate::world::{Actor, Deletion, World};
 
 /// How long an administrator keeps a pause, a closed window or a protection in place.
@@ -30,8 +30,6 @@ const HOLD: Seconds = 100;
 /// Time after which [`Disturbance::IncludeLateNode`] lets its node join.
 const LATE_JOIN: Seconds = 200;
 const FOREVER: Seconds = 1_000_000;
-/// When the first operation is created. All workloads have been Ready for a while by then.
-pub(crate) const FIRST_OPERATION: Seconds = 62;
 const FOREIGN_FINALIZER: &str = "example.com/hold";
 /// Name of the operation that precedes a [`Operation::Repair`] or a [`Operation::NextUpgrade`].
 const EARLIER: &str = "earlier";

@@ -8,6 +8,8 @@ pub(crate) type Seconds = u64;
 
 /// 2027-01-15T08:00:00Z.
 pub(crate) const START: Timestamp = Timestamp::constant(1_800_000_000, 0);
+/// When the first operation is created. All workloads have been Ready for a while by then.
+pub(crate) const FIRST_OPERATION: Seconds = 62;
 
 /// Returns a time as the API writes it.
 pub(crate) fn timestamp(at: Seconds) -> Value {

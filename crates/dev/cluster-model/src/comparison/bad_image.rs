@@ -12,11 +12,10 @@ use super::known_limit::KnownLimitation;
 use super::upgrade::End;
 use crate::run::{Controllers, run_until};
 use crate::scenario::{MAIN, OLD_IMAGE, Operation};
-use crate::script::FIRST_OPERATION;
 use crate::state::app::Function;
 use crate::state::history::track;
 use crate::store::Kind;
-use crate::time::Seconds;
+use crate::time::{FIRST_OPERATION, Seconds};
 use crate::world::{Actor, World};
 
 /// How long the controller reuses the result of a health check.

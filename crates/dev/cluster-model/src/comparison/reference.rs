@@ -7,10 +7,9 @@ use std::collections::BTreeSet;
 use super::cluster::Cluster;
 use crate::machines::is_ready;
 use crate::scenario::NEW_IMAGE;
-use crate::script::FIRST_OPERATION;
 use crate::state::machine::Power;
 use crate::store::Kind;
-use crate::time::Seconds;
+use crate::time::{FIRST_OPERATION, Seconds};
 use crate::world::{Actor, World};
 
 /// Interval at which kubectl repeats an eviction that a PDB has denied.

@@ -11,10 +11,9 @@ use super::known_limit::KnownLimitation;
 use super::upgrade::End;
 use crate::run::{Controllers, run_until};
 use crate::scenario::{MAIN, NAMESPACE, OLD_IMAGE};
-use crate::script::FIRST_OPERATION;
 use crate::state::history::{entries, has_failed};
 use crate::store::{Kind, items, text};
-use crate::time::Seconds;
+use crate::time::{FIRST_OPERATION, Seconds};
 use crate::world::World;
 
 /// The timeouts of the watchdog and of the verification. They have the order of the defaults, but

@@ -7,11 +7,10 @@ use serde_json::{Value, json};
 use super::cluster::Cluster;
 use crate::catalog::Entry;
 use crate::scenario::{MAIN, NEW_IMAGE, Operation};
-use crate::script::FIRST_OPERATION;
 use crate::state::app::App;
 use crate::state::history::{entries, has_failed};
 use crate::store::{Kind, text};
-use crate::time::Seconds;
+use crate::time::{FIRST_OPERATION, Seconds};
 use crate::world::World;
 
 /// Time beyond all timeouts after which an upgrade without progress is stuck.

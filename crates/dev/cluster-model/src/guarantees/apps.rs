@@ -2,10 +2,10 @@
 
 use super::REACTION_TIME;
 use crate::apps::Member;
-use crate::script::FIRST_OPERATION;
 use crate::state::app::{Eviction, Owner, Replica, Startup};
 use crate::state::history::track;
 use crate::store::Object;
+use crate::time::FIRST_OPERATION;
 use crate::world::World;
 
 impl World {
