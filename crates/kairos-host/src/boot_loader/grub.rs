@@ -17,6 +17,11 @@ pub const STATE: &str = "run/initramfs/cos-state";
 pub const OEM_ENVIRONMENT: &str = "oem/grubenv";
 /// The name of the only menu entry that boots the active image.
 pub const ACTIVE_ENTRY: &str = "cos";
+/// Exists while the rollback watchdog keeps the variables of a fallback set as a precaution. It
+/// does so from the second boot of a new image, and clears them when the node has proven itself.
+const PRECAUTION: &str = "run/upgrade-watchdog/precaution";
+/// Exists once a rollback has begun to set the same variables. The watchdog then leaves them set.
+pub const ROLLBACK: &str = "run/upgrade-watchdog/rollback";
 
 /// GRUB reads only the first of these environment blocks that exists.
 const ENVIRONMENTS: [&str; 3] = [
@@ -139,6 +144,9 @@ impl BootLoader for Grub<'_> {
     }
 
     fn has_fallen_back(&self) -> anyhow::Result<bool> {
+        if self.host.exists(PRECAUTION) && !self.host.exists(ROLLBACK) {
+            return Ok(false);
+        }
         let assessment = self.host.read_text(ASSESSMENT)?.unwrap_or_default();
         Ok(ASSESSMENT_VARIABLES
             .iter()

@@ -22,7 +22,8 @@ pub struct ImageId(pub Vec<u8>);
 
 /// What upgrades and rollbacks need from a boot loader.
 pub trait BootLoader {
-    /// Returns the slot that boots next, unless an administrator selects another at the console.
+    /// Returns the slot that boots next, unless an administrator selects another at the console,
+    /// or the rollback watchdog gives up on the running image.
     fn next_boot(&self) -> anyhow::Result<Slot>;
 
     /// Returns the ID of the image in a slot, or `None` if there is none or it cannot be read.

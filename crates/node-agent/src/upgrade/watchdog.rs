@@ -8,6 +8,7 @@ use std::fs;
 
 use api_types::agent::{NodeRole, WatchdogBlocker};
 use api_types::names::{ENV_NODE_NAME, ENV_VERIFY_TIMEOUT_SECONDS};
+use kairos_host::boot_loader::grub;
 use kairos_host::root::HostRoot;
 
 use super::target::Target;
@@ -22,8 +23,6 @@ const CONFIG: &str = "oem/95_upgrade_watchdog.yaml";
 const STATE_DIRECTORY: &str = "usr/local/.kairos/upgrade-watchdog";
 /// Where the watchdog of a control-plane node reports whether the node has a network.
 const NETWORK: &str = "run/upgrade-watchdog/network";
-/// Tells the watchdog that a rollback has set the boot variables in this boot.
-const ROLLBACK: &str = "run/upgrade-watchdog/rollback";
 /// Time that the operator gets on top of the timeout of the verification, to start it and to record
 /// its result on the Node.
 const VERIFY_MARGIN_SECONDS: u32 = 120;
@@ -159,7 +158,7 @@ pub(super) fn disarm(target: &Target<'_>) {
 /// variables when it ends. It stays armed in case the rollback gets no further.
 pub(crate) fn announce_rollback(host: &HostRoot) {
     // The directory is missing if no watchdog runs.
-    drop(fs::write(host.join(ROLLBACK), ""));
+    drop(fs::write(host.join(grub::ROLLBACK), ""));
 }
 
 /// Returns the cloud config that starts the watchdog. It uses initramfs, the only Kairos stage that

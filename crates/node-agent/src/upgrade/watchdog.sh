@@ -172,6 +172,7 @@ retire() {
     if [ "$boots" -ge 2 ] && [ "$(system_id active)" = "$new" ] && [ ! -e "$credentials/rollback" ]; then
         boot_previous_image ''
     fi
+    rm -f "$credentials/precaution"
     sync
     exit 0
 }
@@ -182,7 +183,7 @@ fall_back() {
     if ! is_needed || is_upgrading || is_rolling_back || ! boot_previous_image yes; then
         return
     fi
-    rm -f "$config"
+    rm -f "$config" "$credentials/precaution"
     echo "this node $1 with its new system, and boots the previous image again"
     set --
     for unit in kubelet k3s k3s-agent rke2-server rke2-agent k0scontroller k0sworker; do
@@ -216,6 +217,8 @@ watch() {
     grep -qs "$boot" "$notes/boots" || echo "$boot" >> "$notes/boots"
     sync
     boots=$(wc -l < "$notes/boots")
+    # Tells the node agent that the boot variables below are no rollback.
+    [ "$boots" -lt 2 ] || : > "$credentials/precaution"
     settle=$((seconds / 6))
     [ "$settle" -le 300 ] || settle=300
     read_uptime

@@ -7,6 +7,10 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
+use api_types::agent::{Step, UpgradeCode, UpgradeOptions, UpgradeStage};
+use clap::Parser as _;
+use kairos_host::commands::Commands;
+use node_agent::container::{Container, Linux};
 use node_agent::upgrade::watchdog::SCRIPT;
 
 pub(crate) const CONFIG: &str = "oem/95_upgrade_watchdog.yaml";
@@ -253,12 +257,18 @@ impl Machine {
         let before = self.read("proc/sys/kernel/random/boot_id");
         self.write("proc/sys/kernel/random/boot_id", &format!("b{before}"));
         self.write("proc/uptime", "60.00 100.00\n");
+        fs::remove_dir_all(self.path("run/upgrade-watchdog")).ok();
         let state = "/dev/vda3 /run/initramfs/cos-state ext4 ro,relatime 0 0\n";
         self.write("proc/mounts", state);
         self.write(
             "proc/cmdline",
             &format!("cos-img/filename=/cOS/{system}.img\n"),
         );
+        self.watch()
+    }
+
+    /// Runs the watchdog in the current boot.
+    pub(crate) fn watch(&self) -> String {
         let config = self.read(CONFIG);
         let line = config
             .lines()
@@ -281,6 +291,29 @@ impl Machine {
             .unwrap();
         assert_eq!(String::from_utf8(output.stderr).unwrap(), "");
         String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Runs the node agent's preflight for the image that the machine was upgraded to.
+    pub(crate) fn preflight(&self, stage: UpgradeStage) -> Option<UpgradeCode> {
+        for path in ["etc/kairos-release", "image/etc/kairos-release"] {
+            self.write(path, "KAIROS_VERSION=v2\n");
+        }
+        let variables = [("HOST_DIR", self.path("")), ("PATH", self.path("bin"))];
+        let variables = variables.map(|(name, path)| (name.into(), path.into()));
+        let container = Container {
+            root: self.path("image"),
+            commands: Commands::new(variables, fs::File::create(self.path("log")).unwrap()),
+            kernel: &Linux,
+        };
+        let options = UpgradeOptions {
+            stage,
+            ..UpgradeOptions::default()
+        };
+        let args = node_agent::Args::parse_from(options.command(Step::Preflight, &[]));
+        let node_agent::Step::Upgrade(args) = args.step else {
+            return None;
+        };
+        node_agent::upgrade::run(&args, &container).result?.code()
     }
 
     /// Returns the uptime at which the watchdog rebooted the node.

@@ -5,6 +5,7 @@
 
 mod machine;
 
+use api_types::agent::{UpgradeCode, UpgradeStage};
 use machine::{ASSESSMENT, CONFIG, Machine, System};
 
 /// The file in which the watchdog of a control-plane node reports its network state.
@@ -303,6 +304,57 @@ mod verification {
             assert_eq!(machine.read(NOTE), "pending\n");
             assert_eq!(machine.boot().0, System::Previous);
         }
+    }
+
+    /// Returns a machine that its owner has restarted, at three minutes into its second boot.
+    fn restarted(api: &str) -> Machine {
+        let machine = upgraded(api);
+        machine.write("event", "[ $now -lt 180 ] || kill -9 0\n");
+        machine.boot();
+        machine.boot();
+        machine.write("event", "");
+        assert!(machine.read(ASSESSMENT).contains("tentative=yes"));
+        machine
+    }
+
+    #[test]
+    fn retry_after_restart_only_verifies() {
+        let machine = restarted("0 unverified, 600 joined");
+        let found = machine.preflight(UpgradeStage::Active);
+        assert_eq!(found, Some(UpgradeCode::UpToDate));
+        let output = machine.watch();
+        leaves_alone(&machine, &output);
+    }
+
+    #[test]
+    fn rollback_differs_from_precaution() {
+        let machine = restarted("0 unverified");
+        let has_left_image = || {
+            machine.preflight(UpgradeStage::RecoveryAfterActive) == Some(UpgradeCode::NotRunning)
+        };
+        assert!(!has_left_image());
+        machine.write(ROLLBACK, "");
+        assert!(has_left_image());
+        let found = machine.preflight(UpgradeStage::Active);
+        assert_ne!(found, Some(UpgradeCode::UpToDate));
+    }
+
+    #[test]
+    fn node_that_is_falling_back_is_not_up_to_date() {
+        let machine = restarted("0 unverified");
+        machine.watch();
+        assert!(machine.rebooted_at().is_some());
+        let found = machine.preflight(UpgradeStage::Active);
+        assert_ne!(found, Some(UpgradeCode::UpToDate));
+    }
+
+    // An image that crashes under load looks the same.
+    #[test]
+    fn verified_node_falls_back_unless_it_stays_joined() {
+        assert_eq!(restarted("0 joined").boot().0, System::Previous);
+        let machine = upgraded("0 joined, 180 silent");
+        machine.boot();
+        assert_eq!(machine.boot().0, System::Previous);
     }
 
     // Each outage gives the operator more time, but not for ever.
