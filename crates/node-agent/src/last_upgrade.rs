@@ -9,6 +9,8 @@
 //! afterwards. An automatic rollback names its request, and acts only if the note and the slots
 //! still agree with it. The slots reveal upgrades that leave no note, such as `kairos-agent
 //! upgrade` at the console.
+//!
+//! The note also tells a retry that the active slot already holds its image.
 
 use std::fs;
 
@@ -35,20 +37,44 @@ pub(crate) enum PreviousImage {
 /// What the last upgrade has left in the slots of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LastUpgrade {
-    request: String,
-    previous: PreviousImage,
+    pub request: String,
+    /// Identifies the files that were installed.
+    pub build: String,
+    pub previous: PreviousImage,
     /// Hashes of the IDs of the active and the passive image.
     slots: [Option<Vec<u8>>; 2],
 }
 
 impl LastUpgrade {
     /// Describes the slots as they are now, just after an upgrade for this request.
-    pub(crate) fn new(request: &str, previous: PreviousImage, loader: &dyn BootLoader) -> Self {
+    pub(crate) fn new(
+        request: &str,
+        build: String,
+        previous: PreviousImage,
+        loader: &dyn BootLoader,
+    ) -> Self {
         Self {
             request: request.to_owned(),
+            build,
             previous,
             slots: slots(loader),
         }
+    }
+
+    /// Returns the note on the node, if it has a readable one.
+    pub(crate) fn read(host: &HostRoot) -> Option<Self> {
+        serde_json::from_slice(&fs::read(host.join(FILE)).ok()?).ok()
+    }
+
+    /// Returns `true` if both slots still hold what the note describes.
+    pub(crate) fn is_current(&self, loader: &dyn BootLoader) -> bool {
+        self.slots == slots(loader)
+    }
+
+    /// Returns `true` if the passive slot still holds the image that the note calls working.
+    pub(crate) fn has_working_passive_image(&self, loader: &dyn BootLoader) -> bool {
+        let ([_, noted], [_, passive]) = (&self.slots, &slots(loader));
+        self.previous == PreviousImage::Working && noted == passive
     }
 
     /// Replaces the note on the node.
@@ -67,8 +93,8 @@ pub(crate) fn previous_image(
     loader: &dyn BootLoader,
     request: &str,
 ) -> Option<PreviousImage> {
-    let note: LastUpgrade = serde_json::from_slice(&fs::read(host.join(FILE)).ok()?).ok()?;
-    (note.request == request && note.slots == slots(loader)).then_some(note.previous)
+    let note = LastUpgrade::read(host)?;
+    (note.request == request && note.is_current(loader)).then_some(note.previous)
 }
 
 fn slots(loader: &dyn BootLoader) -> [Option<Vec<u8>>; 2] {

@@ -10,6 +10,11 @@
 //! [`upgrade_active`] skips an image that it has already written successfully in this boot. If
 //! kairos-agent does run again, after a failure or for another image, [`protect_running_system`]
 //! keeps the passive slot. Finally, [`installed`] checks the slots before the node may reboot.
+//!
+//! Once the node has booted v2, the running system is no longer the one to keep. A retry normally
+//! finds such a node up to date. It does not with `force`, with an image that has no version, or
+//! after a rollback that did not get as far as its reboot. [`runs_earlier_attempt`] recognizes
+//! these cases, and the node then only boots its active slot again.
 
 use std::fs;
 use std::io;
@@ -29,7 +34,7 @@ use super::installed::{self, Outcome, SlotsBefore, Written};
 use super::kairos_agent::{self, Failure, Installer};
 use super::preflight::{HAS_LEFT_IMAGE, failure};
 use super::signed_files::{self, SignedFiles};
-use super::target::{Target, WRITTEN_IMAGE_FILE};
+use super::target::{Comparison, Target, WRITTEN_IMAGE_FILE};
 use super::{cloud_config, probes, space, watchdog};
 use crate::cause::disk_error_first;
 use crate::container::Exit;
@@ -92,7 +97,11 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         // The watchdog of an earlier upgrade must not act from now on.
         watchdog::disarm(target);
         remove_file(&target.node_root.join(ROLLBACK_MARKER))?;
-        upgrade_active(target, &installer)?
+        if runs_earlier_attempt(target)? {
+            boot_active_again(target)
+        } else {
+            upgrade_active(target, &installer)?
+        }
     } else {
         upgrade_recovery(target, &installer)?
     };
@@ -113,19 +122,26 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
 /// Records what the upgrade has installed, for `rollbackOnFailure`. Returns a warning if it cannot.
 fn record_upgrade(target: &Target<'_>) -> Option<String> {
     let request = target.options.request_id.as_deref()?;
+    let loader = target.boot_loader();
     // A node that has fallen back keeps its passive image, which is not the image that has failed.
+    // So does a node that only boots its active slot again.
     let has_failed = target.boot.state == BootState::Active
         && target
             .commands
             .variable(ENV_NODE_RUNS_FAILED_SYSTEM)
-            .is_some();
+            .is_some()
+        && !LastUpgrade::read(&target.node_root)
+            .is_some_and(|last| last.has_working_passive_image(&*loader));
     let previous = if has_failed {
         PreviousImage::Failed
     } else {
         PreviousImage::Working
     };
-    let upgrade = LastUpgrade::new(request, previous, &*target.boot_loader());
-    let error = upgrade.write(&target.node_root).err()?;
+    let error = target
+        .build_id()
+        .map(|build| LastUpgrade::new(request, build, previous, &*loader))
+        .and_then(|upgrade| upgrade.write(&target.node_root))
+        .err()?;
     Some(format!(
         "The node cannot be rolled back automatically: {error:#}."
     ))
@@ -328,6 +344,41 @@ fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> anyhow::Resul
     Ok(installed::conclude(target, &before, findings))
 }
 
+/// Returns `true` if the node has booted the very files that this upgrade would write, and they
+/// come from an earlier attempt of this request, or from another upgrade that has not succeeded.
+fn runs_earlier_attempt(target: &Target<'_>) -> anyhow::Result<bool> {
+    let Some(last) = LastUpgrade::read(&target.node_root) else {
+        return Ok(false);
+    };
+    let is_retry = target.options.request_id.as_ref() == Some(&last.request)
+        || target.commands.variable(ENV_NODE_IS_UNVERIFIED).is_some();
+    Ok(is_retry
+        && target.boot.state == BootState::Active
+        && !target.was_moved_to_passive()
+        && target.compare() != Comparison::Different
+        && last.is_current(&*target.boot_loader())
+        && last.build == target.build_id()?)
+}
+
+/// Selects the active slot for the next boot, and leaves both slots as they are.
+fn boot_active_again(target: &Target<'_>) -> Outcome {
+    target
+        .commands
+        .log("the active system has this image already; the passive image is kept");
+    let before = SlotsBefore::read_grub(target);
+    select_active(target, &target.node_root.join(grub::OEM_ENVIRONMENT));
+    installed::conclude(target, &before, vec![installed::next_boot(target)])
+}
+
+/// Sets the active entry for the next boot in this environment block. [`installed`] checks that.
+fn select_active(target: &Target<'_>, block: &Path) {
+    let commands = target.commands;
+    let entry = format!("next_entry={}", grub::ACTIVE_ENTRY);
+    if let Err(error) = commands.run("grub2-editenv", &[&block, &"set", &entry]) {
+        commands.log(&format!("failed to choose the active entry: {error:#}"));
+    }
+}
+
 /// Upgrades the active system, at most once per boot and image. On a second run, kairos-agent would
 /// keep the new image, which has never booted, as the passive one and delete the running one.
 fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<Outcome> {
@@ -376,10 +427,7 @@ fn write_active(
     // After a fallback, GRUB in Kairos up to v4.1 does not try the new system unless its entry is
     // selected (kairos#4303). The variables of a fallback can be left over even while the active
     // system runs, so always select the entry.
-    let entry = format!("next_entry={}", grub::ACTIVE_ENTRY);
-    if let Err(error) = commands.run("grub2-editenv", &[&agent_grubenv, &"set", &entry]) {
-        commands.log(&format!("failed to choose the active entry: {error:#}"));
-    }
+    select_active(target, &agent_grubenv);
     // With a saved entry for another system, the node would boot the new system only once.
     if grub::block_with_other_default(&target.node_root)? == Some(grub::OEM_ENVIRONMENT)
         && let Err(error) =

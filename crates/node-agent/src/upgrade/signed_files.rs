@@ -94,24 +94,32 @@ impl SignedFiles {
     /// Installs the files, and checks the result. This is safe to repeat, and to interrupt at any
     /// point.
     pub(super) fn install(&self, target: &Target<'_>) -> anyhow::Result<Outcome> {
-        let before = SlotsBefore::read(target, self.running.slot);
-        let config = digest_config([
-            (&self.policy, target.image_digest),
-            (&self.running.policy, target.node_digest.as_deref()),
-        ]);
-        write_atomically(&target.node_root.join(DIGEST_CONFIG), config.as_bytes())
-            .with_context(|| format!("failed to write /{DIGEST_CONFIG}"))?;
         let loader = SystemdBoot::new(&target.node_root);
-        // If the node already runs these files from its active slot, write nothing. Otherwise both
-        // slots would hold the running system, and the previous system would be lost.
-        if self.policy == self.running.policy
-            && self.running.slot == Slot::Active
-            && target.boot_loader().next_boot()? == Slot::Active
-        {
+        let is_running = self.policy == self.running.policy && self.running.slot == Slot::Active;
+        let next_boot = target.boot_loader().next_boot()?;
+        // If the node already runs these files from its active slot, they must not replace the
+        // previous system too. After a rollback without its reboot, only the active slot is written
+        // again, which is safe because the running system is in memory.
+        let kept = if is_running && next_boot == Slot::Passive {
+            Slot::Passive
+        } else {
+            self.running.slot
+        };
+        let before = SlotsBefore::read(target, kept);
+        // Otherwise the file is right already, and also has the digest of the previous system.
+        if !is_running || target.image_digest != target.node_digest.as_deref() {
+            let config = digest_config([
+                (&self.policy, target.image_digest),
+                (&self.running.policy, target.node_digest.as_deref()),
+            ]);
+            write_atomically(&target.node_root.join(DIGEST_CONFIG), config.as_bytes())
+                .with_context(|| format!("failed to write /{DIGEST_CONFIG}"))?;
+        }
+        if is_running && next_boot == Slot::Active {
             let findings = vec![("active slot", same_system(target))];
             return Ok(installed::conclude(target, &before, findings));
         }
-        loader.upgrade(target.commands, self.running.slot, &self.new)?;
+        loader.upgrade(target.commands, kept, &self.new)?;
 
         let policy = loader
             .layout()?

@@ -200,6 +200,15 @@ impl<'a> Target<'a> {
         Ok(format!("{name}{} ", layers.unwrap_or_default()))
     }
 
+    /// Identifies the files that this upgrade installs, across reboots.
+    pub(super) fn build_id(&self) -> anyhow::Result<String> {
+        let image = match self.image_digest {
+            Some(digest) => digest.to_owned(),
+            None => self.image_identity()?,
+        };
+        Ok(format!("{image} {}", self.exclude_paths.join(" ")))
+    }
+
     /// Returns the mount table of the container. A table that cannot be read is an error: taken as
     /// empty, it would make two images with the same version look the same.
     fn container_mounts(&self) -> anyhow::Result<String> {

@@ -256,6 +256,70 @@ mod automatic {
         }
     }
 
+    /// Returns a node that runs the image of request 1, and has failed with it.
+    fn failed(release: &str) -> Node {
+        let mut node = Node::upgraded();
+        node.0.write("image/etc/kairos-release", release);
+        install(&node, &["request=1"]);
+        node.write("etc/kairos-release", release);
+        node.write("oem/grubenv", "");
+        node.0
+            .fake_command("grub2-editenv", "#!/bin/sh\necho \"$3\" > \"$1\"\n");
+        node.0.variables = ["NODE_IS_UNVERIFIED", "NODE_RUNS_FAILED_SYSTEM"]
+            .map(|name| (name, "yes".to_owned()))
+            .into();
+        node
+    }
+
+    fn has_good_image(node: &Node) -> bool {
+        node.read(&format!("{STATE}/cOS/passive.img")) == "a".repeat(2048)
+    }
+
+    const V2: &str = "KAIROS_VERSION=v2\n";
+
+    #[test]
+    fn no_retry_replaces_good_image() {
+        for (release, options) in [
+            (V2, ["request=1", "any-version"]),
+            (V2, ["request=2", "any-version"]),
+            ("KAIROS_ID=kairos\n", ["request=1", "recheck"]),
+        ] {
+            let node = failed(release);
+            install(&node, &options);
+            assert!(has_good_image(&node), "{release} {options:?}");
+        }
+    }
+
+    #[test]
+    fn retry_after_unfinished_rollback_keeps_good_image() {
+        let node = failed(V2);
+        assert_eq!(run(&node, "apply").0, 0);
+        install(&node, &["request=1", "recheck"]);
+        assert!(has_good_image(&node));
+        assert_eq!(node.read("oem/grubenv"), "next_entry=cos\n");
+        assert_eq!(run(&node, "preflight"), (0, String::new()));
+    }
+
+    // The Job repeats its Pod if the node loses power just after the write.
+    #[test]
+    fn force_writes_once_for_each_request() {
+        let mut node = failed(V2);
+        node.0.variables.clear();
+        install(&node, &["request=1"]);
+        assert!(has_good_image(&node));
+        install(&node, &["request=2"]);
+        assert!(!has_good_image(&node));
+    }
+
+    #[test]
+    fn forced_retry_installs_rebuilt_image() {
+        let node = failed(V2);
+        let other_layers = "overlay / overlay rw,lowerdir=/7,upperdir=/8 0 0\n";
+        node.0.write("image/proc/mounts", other_layers);
+        install(&node, &["request=1"]);
+        assert!(!has_good_image(&node));
+    }
+
     #[test]
     fn node_that_was_up_to_date_is_skipped() {
         assert_skipped(&Node::upgraded(), "last upgrade was not this one");

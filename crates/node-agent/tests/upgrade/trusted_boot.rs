@@ -486,6 +486,17 @@ fn rollback_marks_active_entry_as_failed() {
 }
 
 #[test]
+fn retry_after_unfinished_rollback_keeps_good_image() {
+    let node = Node::new();
+    node.upgrade();
+    node.boot("active", "v2");
+    assert_eq!(node.roll_back("apply").status, 0);
+    node.upgrade();
+    assert!(node.has(ACTIVE, "v2") && node.has(PASSIVE, "v1"));
+    assert_eq!(node.entries(), "active+3 passive recovery+3");
+}
+
+#[test]
 fn unsafe_rollback_is_rejected() {
     let node = Node::new();
     node.upgrade();
