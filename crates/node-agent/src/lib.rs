@@ -16,6 +16,7 @@
 //! | [`rollback`] | makes the node boot its passive image |
 //! | `control_plane` | finds the control-plane components that have to be back after an upgrade |
 //! | `datastore` | decides whether the previous image can read the node's datastore |
+//! | `passive_boot` | finds the extensions and kernel arguments that the previous image lacks |
 //! | `trusted_boot`, `pe` | decide whether a node with Trusted Boot can start a signed file |
 //! | `cause` | finds the cause of a failed write |
 //! | [`container`] | the environment of upgrade and rollback steps, which tests replace |
@@ -34,6 +35,7 @@ mod files;
 pub mod image;
 mod last_upgrade;
 mod log;
+mod passive_boot;
 mod pe;
 mod power;
 pub mod reboot;

@@ -16,6 +16,7 @@ use crate::container::{Container, Exit};
 use crate::control_plane::{self, ComponentList};
 use crate::datastore::{Downgrade, has_datastore, kubernetes_downgrade};
 use crate::last_upgrade::{self, PreviousImage};
+use crate::passive_boot;
 use crate::pe::PeFile;
 use crate::trusted_boot::RunningSystem;
 use crate::upgrade::watchdog;
@@ -165,6 +166,13 @@ fn preflight(
             None => passive_release(host, commands)?,
         };
         check_kubernetes_minor(&Release::read(host)?, &passive)?;
+    }
+    // A rollback has no watchdog, so a node that needs the extension to join would be lost.
+    if boot.state != BootState::Passive
+        && let Some(missing) = passive_boot::missing_extensions(host)
+    {
+        let next_step = format!("{} Then run kubectl kairos rollback.", missing.next_step);
+        return Err(failure(missing.cause, &next_step));
     }
     Ok(Exit::SILENT)
 }

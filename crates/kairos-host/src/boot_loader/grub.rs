@@ -29,6 +29,8 @@ const ENVIRONMENTS: [&str; 3] = [
     "run/initramfs/cos-state/grubenv",
     OEM_ENVIRONMENT,
 ];
+/// GRUB reads one of these blocks before one of [`ENVIRONMENTS`].
+const DEFAULTS: [&str; 2] = ["run/initramfs/cos-state/grub_oem_env", "oem/grub_oem_env"];
 /// The environment block in which GRUB records a boot that has not succeeded.
 const ASSESSMENT: &str = "run/initramfs/cos-state/boot_assessment";
 /// The part of the GRUB configuration that reads [`ASSESSMENT`]. Old versions of Kairos lack it.
@@ -57,6 +59,14 @@ pub fn block_with_other_default(host: &HostRoot) -> anyhow::Result<Option<&'stat
         }
     }
     Ok(None)
+}
+
+/// Returns the path of an environment block with kernel arguments for the active image alone.
+pub fn block_with_active_arguments(host: &HostRoot) -> Option<&'static str> {
+    ENVIRONMENTS.into_iter().chain(DEFAULTS).find(|path| {
+        let block = host.read_text(path).ok().flatten().unwrap_or_default();
+        variable(&block, "extra_active_cmdline").is_some()
+    })
 }
 
 fn slot_for_entry(entry: Option<&str>) -> Slot {

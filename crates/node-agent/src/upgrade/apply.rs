@@ -41,6 +41,7 @@ use crate::container::Exit;
 use crate::control_plane;
 use crate::files::{remove_file, write_atomically};
 use crate::last_upgrade::{LastUpgrade, PreviousImage};
+use crate::passive_boot;
 
 /// Node directories that kairos-agent needs at their usual paths: it finds the disks in /dev, their
 /// mounts in /run, and the boot state in the EFI variables.
@@ -67,10 +68,11 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     // Read before anything is written, so that a missing variable changes nothing.
     let role = target.role()?;
     let mut warnings = Vec::from_iter(space::image_disk_warning(target));
-    if options.stage.writes_active()
-        && let Err(error) = record_components(target, role)
-    {
-        warnings.push(control_plane::unchecked_warning(&error));
+    if options.stage.writes_active() {
+        warnings.extend(passive_boot::warnings(&target.node_root));
+        if let Err(error) = record_components(target, role) {
+            warnings.push(control_plane::unchecked_warning(&error));
+        }
     }
     if target.boot.is_trusted() {
         return install_signed_files(target, warnings);

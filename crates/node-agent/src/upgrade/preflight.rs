@@ -12,6 +12,7 @@ use super::checks::{CHECKS, CheckResult, Facts, Rejection, RejectionCode, Scope,
 use super::target::Target;
 use super::{probes, space, watchdog};
 use crate::container::Exit;
+use crate::passive_boot;
 
 /// Explains [`UpgradeCode::NotRunning`].
 pub(super) const HAS_LEFT_IMAGE: &str = "The node no longer runs this image or does not boot it \
@@ -218,6 +219,7 @@ fn reject(target: &Target<'_>, mut rejections: Vec<Rejection>) -> Option<Exit> {
 fn preview(target: &Target<'_>) -> anyhow::Result<StepResult> {
     let mut sentences = vec!["The node can be upgraded.".to_owned()];
     sentences.extend(watchdog::blocker(target)?.map(watchdog::describe));
+    sentences.extend(passive_boot::warnings(&target.node_root));
     sentences.extend(space::image_disk_warning(target));
     sentences.extend(target.rollback_advice());
     Ok(StepResult::plain(sentences.join(" ")))

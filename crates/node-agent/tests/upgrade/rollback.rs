@@ -58,6 +58,18 @@ impl Node {
         read(&self.path(path))
     }
 
+    /// Enables an extension as kairos-agent does. `path` is `KIND/SLOT/FILE`.
+    fn enable(&self, path: &str) {
+        let (kind, rest) = path.split_once('/').unwrap();
+        let (_, file) = rest.split_once('/').unwrap();
+        let installed = format!("var/lib/kairos/{kind}/{file}");
+        self.write(&installed, "");
+        self.0.link(
+            &format!("host/var/lib/kairos/{path}"),
+            &format!("/{installed}"),
+        );
+    }
+
     /// Runs a step. Returns its message as an error if it fails.
     fn run(&self, step: &str) -> Result<String, String> {
         let command = RollbackScope::AnyImage.command(step.parse().unwrap());
@@ -89,6 +101,65 @@ fn datastore_prevents_kubernetes_downgrade() {
     ] {
         node.write("previous", same);
         assert_eq!(node.run("preflight"), Ok(String::new()), "{same}");
+    }
+}
+
+const FIRMWARE: &str = "extensions/active/linux-firmware-iwlwifi.sysext.raw";
+const ENABLE_FIRMWARE: &str =
+    "`kairos-agent sysext enable --passive linux-firmware-iwlwifi.sysext.raw`";
+
+#[test]
+fn extension_of_active_slot_stops_rollback() {
+    for (extension, command) in [
+        (FIRMWARE, ENABLE_FIRMWARE),
+        (
+            "confexts/active/wifi.raw",
+            "confext enable --passive wifi.raw`",
+        ),
+        (
+            "extensions/active/k3s-v1.32.1+k3s1.raw",
+            "--passive k3s-v1.32.1.k3s1.raw`",
+        ),
+    ] {
+        let node = Node::upgraded();
+        node.enable(extension);
+        node.enable("extensions/passive/linux-firmware-amdgpu.sysext.raw");
+        let rejection = node.run("preflight").unwrap_err();
+        assert!(rejection.contains(command), "{rejection}");
+        node.write("proc/cmdline", PASSIVE);
+        assert_eq!(node.run("preflight"), Ok(String::new()));
+    }
+}
+
+#[test]
+fn extension_of_both_slots_permits_rollback() {
+    for other in [
+        "passive/k3s-v1.32.1.k3s1.sysext.raw",
+        "common/k3s-v1.32.1.k3s1.sysext.raw",
+        "passive/k3s-v1.31.5.k3s1.sysext.raw",
+    ] {
+        let node = Node::upgraded();
+        node.enable("extensions/active/k3s-v1.32.1.k3s1.sysext.raw");
+        node.enable(&format!("extensions/{other}"));
+        node.0
+            .link("host/var/lib/kairos/extensions/active/deleted.raw", "/gone");
+        assert_eq!(node.run("preflight"), Ok(String::new()), "{other}");
+    }
+}
+
+#[test]
+fn preview_and_upgrade_warn_of_what_previous_image_lacks() {
+    let mut node = Node::upgraded();
+    node.write("etc/kairos-release", "KAIROS_VERSION=v1\n");
+    node.enable(FIRMWARE);
+    node.write("oem/grubenv", "extra_active_cmdline=net.ifnames=0\n");
+    node.0.variables = vec![("PREVIEW", "yes".to_owned())];
+    for step in ["preflight", "run"] {
+        let outcome = node.0.run(&[step, "active"]);
+        assert_eq!(outcome.status, 0, "{outcome:?}");
+        for warning in [ENABLE_FIRMWARE, "extra_active_cmdline of /oem/grubenv"] {
+            assert!(outcome.termination.contains(warning), "{outcome:?}");
+        }
     }
 }
 
@@ -341,6 +412,13 @@ mod automatic {
         install(&node, &["request=1"]);
         node.write("proc/cmdline", ACTIVE);
         assert_eq!(run(&node, "preflight"), (0, String::new()));
+    }
+
+    #[test]
+    fn node_that_would_lose_extension_is_skipped() {
+        let node = upgraded(&[]);
+        node.enable(FIRMWARE);
+        assert_skipped(&node, ENABLE_FIRMWARE);
     }
 
     #[test]
