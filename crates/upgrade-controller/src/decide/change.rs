@@ -94,15 +94,23 @@ impl Change {
         } else {
             status.node_op_name.is_none()
         };
+        let is_superseded = accepted.superseded_by.is_some();
         match Edit::since(accepted, upgrade) {
             Edit::Image => Self::NewImage,
             _ if is_retry(upgrade, accepted) => Self::Retry,
             _ if accepted.deferral == Some(Deferral::NodeFailed) => Self::Held,
             Edit::Pacing => Self::InPlace,
             Edit::Steps if !repeats_steps => Self::InPlace,
-            _ if has_finished && accepted.superseded_by.is_some() => Self::Deferred,
+            Edit::ForceRemoved if has_finished && (is_superseded || !has_nodes_left) => {
+                Self::InPlace
+            }
+            _ if has_finished && is_superseded => Self::Deferred,
             Edit::Steps | Edit::Command if has_finished && !has_nodes_left => Self::Deferred,
-            Edit::Steps | Edit::Command | Edit::Selector | Edit::Installation => Self::Replace,
+            Edit::Steps
+            | Edit::ForceRemoved
+            | Edit::Command
+            | Edit::Selector
+            | Edit::Installation => Self::Replace,
         }
     }
 }
@@ -115,6 +123,8 @@ pub(super) enum Edit {
     Pacing,
     /// The timeouts and options of the steps around the command.
     Steps,
+    /// `force` is switched off, which matters only to the nodes that are left.
+    ForceRemoved,
     /// How the image is pulled, checked and written.
     Command,
     /// Which nodes are upgraded.
@@ -176,7 +186,7 @@ impl Edit {
         } = before;
         if *image != after.image {
             Self::Image
-        } else if *force != after.force
+        } else if (after.force && !force)
             || *exclude_paths != after.exclude_paths
             || *upgrade_active != after.upgrade_active
             || *upgrade_recovery != after.upgrade_recovery
@@ -190,6 +200,8 @@ impl Edit {
             || *fallback_after_seconds != after.fallback_after_seconds
         {
             Self::Command
+        } else if *force != after.force {
+            Self::ForceRemoved
         } else if *drain_options != after.drain_options
             || *reboot_timeout_seconds != after.reboot_timeout_seconds
             || *verify_timeout_seconds != after.verify_timeout_seconds
@@ -207,7 +219,9 @@ impl Edit {
     /// second upgrade.
     pub(super) fn keeps_installation(self) -> bool {
         match self {
-            Self::Pacing | Self::Steps | Self::Command | Self::Selector => true,
+            Self::Pacing | Self::Steps | Self::ForceRemoved | Self::Command | Self::Selector => {
+                true
+            }
             Self::Installation | Self::Image => false,
         }
     }

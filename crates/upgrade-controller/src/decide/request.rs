@@ -100,8 +100,14 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest
     let restarts = needs_new_node_op(upgrade);
     let change = Change::classify(upgrade);
     if change == Change::Deferred {
-        // Keep the old spec, so that the next restart still sees what has changed.
+        // Keep the old spec, so that the next restart still sees what has changed. A removal of
+        // `force` is recorded, because switching it on again has to count as a change.
+        let mut spec = previous.spec;
+        if let Some(force) = spec.get_mut("force").filter(|_| !upgrade.spec.force) {
+            *force = json!(false);
+        }
         return AcceptedRequest {
+            spec,
             generation,
             deferral: Some(Deferral::Finished),
             ..previous
@@ -156,12 +162,12 @@ pub(super) fn ordered_at(upgrade: &NodeOpUpgrade, now: Timestamp) -> Option<Time
     }
 }
 
-/// Returns `true` if the tag should be resolved again. An edit of `force` counts too: with `force`,
-/// all nodes are upgraded again, so they may as well get the tag's current image.
+/// Returns `true` if the tag should be resolved again. Switching `force` on counts too: all
+/// nodes are then upgraded again, so they may as well get the tag's current image.
 fn requests_new_image(previous: &AcceptedRequest, spec: &NodeOpUpgradeSpec) -> bool {
     previous
         .parsed_spec()
-        .is_none_or(|before| before.image != spec.image || before.force != spec.force)
+        .is_none_or(|before| before.image != spec.image || (spec.force && !before.force))
 }
 
 /// Returns `true` if the current or the accepted spec includes new nodes. The accepted spec counts

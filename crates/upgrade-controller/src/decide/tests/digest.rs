@@ -67,7 +67,8 @@ fn history_records_result_per_digest() {
     let skipped = "a: {phase: Completed, reason: Skipped}";
     let mut fixture = Fixture::new("image: 'i:2'");
     let mut run = |force: &str, digest: &str, nodes: &str| {
-        // Each change of `force` causes the tag to be resolved again.
+        // Switching `force` on resolves the tag again. Removing it restarts only with a retry.
+        fixture.retry(&format!("{force} {digest}"));
         fixture.edit(&format!("image: 'i:2'\nforce: {force}"));
         fixture.reconcile();
         fixture.report(COMPLETED, nodes);

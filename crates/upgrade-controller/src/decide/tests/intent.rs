@@ -327,3 +327,34 @@ fn yields_for_new_nodes_or_edit_after_finish() {
         "image: i\nincludeNewNodes: true"
     )));
 }
+
+#[test]
+fn only_switching_force_on_restarts_completed_upgrade() {
+    for without_force in ["image: i", "image: i\ndebug: true"] {
+        let mut fixture = finished("image: i\nforce: true", COMPLETED, "a: {phase: Completed}");
+        fixture.edit(without_force);
+        assert_eq!(fixture.reconcile(), "");
+        fixture.edit("image: i\nforce: true");
+        assert_eq!(fixture.reconcile(), "delete, create");
+        assert_eq!(fixture.listed_nodes(), ["", ""]);
+    }
+}
+
+#[test]
+fn removal_of_force_applies_only_to_remaining_nodes() {
+    for (spec, state, end) in [
+        ("image: i", RUNNING, REPLACED),
+        ("image: i\nincludeNewNodes: true", COMPLETED, COMPLETED),
+    ] {
+        let done = "a: {phase: Completed}";
+        let mut fixture = finished(&format!("{spec}\nforce: true"), state, done);
+        fixture.edit(spec);
+        if fixture.reconcile() == "replaced" {
+            fixture.report(end, done);
+            fixture.reconcile();
+        }
+        assert_eq!(fixture.listed_nodes(), ["", "a"], "{spec}");
+        let options = &fixture.node_op.as_ref().unwrap().spec.command[3];
+        assert!(options.contains(r#""skip":"SameVersion""#), "{options}");
+    }
+}
