@@ -19,8 +19,8 @@
 //!
 //! An annotation without a [`Fallback`] belongs to a claim, and ends with it at the latest. One
 //! with a `Fallback` outlives its claim and its NodeOp, so that a retry cannot cancel the fallback
-//! of a node on which nothing can run. It ends when a verification passes, when a new image is
-//! written, or when [`review`] says so.
+//! of a node on which nothing can run. Once it has a time, it outlives the upgrade too. It ends
+//! when a verification passes, when a new image is written, or when [`review`] says so.
 //!
 //! What must stay true: the watchdog reboots without a drain. So the annotation has to go whenever
 //! the node is given Pods that could run elsewhere. It stays if the node is uncordoned only because

@@ -70,14 +70,13 @@ async fn follow_fallbacks(context: &Context, node_op: &NodeOp) -> Result<Option<
     else {
         return Ok(None);
     };
-    let owner = Owner::from_node_op(node_op);
     let cached = context.nodes();
     let mut live = BTreeMap::new();
-    for name in fallbacks::possibly_outdated(before, &owner, &cached) {
+    for name in fallbacks::possibly_outdated(before, &cached) {
         live.insert(name.clone(), claims::read_node(context, name).await?);
     }
     let mut after = before.clone();
-    fallbacks::follow(&mut after, &owner, &live);
+    fallbacks::follow(&mut after, &live);
     if after == *before {
         return Ok(None);
     }

@@ -8,6 +8,7 @@ mod control_plane;
 mod cordons;
 mod deletions;
 mod drain;
+mod fallbacks;
 mod fixtures;
 mod gates;
 mod limits;

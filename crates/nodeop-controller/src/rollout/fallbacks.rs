@@ -9,8 +9,8 @@ use api_types::nodeop::{FallbackPhase, NodeFallback, NodeOpStatus, NodeStatus};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::text::one_line;
 
-use crate::annotations::claims::{Owner, is_same_node};
-use crate::annotations::verification::PendingVerification;
+use crate::annotations::claims::is_same_node;
+use crate::annotations::verification;
 use crate::state::entry::MAX_MESSAGE_BYTES;
 use crate::state::observed::is_cordoned;
 use crate::state::text::sentences;
@@ -27,17 +27,13 @@ fn is_pending(entry: &NodeStatus) -> bool {
 
 /// Updates the status entries with a pending fallback from their Nodes, which have to be read from
 /// the API server. A cache may not show the annotation yet, and the fallback would look cancelled.
-pub(crate) fn follow(
-    status: &mut NodeOpStatus,
-    owner: &Owner,
-    nodes: &BTreeMap<String, Option<Node>>,
-) {
+pub(crate) fn follow(status: &mut NodeOpStatus, nodes: &BTreeMap<String, Option<Node>>) {
     for (name, node) in nodes {
         let Some(entry) = status.node_statuses.get_mut(name) else {
             continue;
         };
         let node = node.as_ref().filter(|node| is_same_node(node, entry));
-        let fallback = current(node, owner);
+        let fallback = current(node);
         if entry.fallback.as_ref() == Some(&fallback) {
             continue;
         }
@@ -56,7 +52,6 @@ pub(crate) fn follow(
 /// Returns the nodes with a pending fallback whose cached Node says something else.
 pub(crate) fn possibly_outdated<'a>(
     status: &'a NodeOpStatus,
-    owner: &'a Owner,
     cached: &'a BTreeMap<String, Arc<Node>>,
 ) -> impl Iterator<Item = &'a String> {
     status
@@ -64,21 +59,15 @@ pub(crate) fn possibly_outdated<'a>(
         .iter()
         .filter(|(name, entry)| {
             let node = cached.get(*name).map(AsRef::as_ref);
-            is_pending(entry) && entry.fallback != Some(current(node, owner))
+            is_pending(entry) && entry.fallback != Some(current(node))
         })
         .map(|(name, _)| name)
 }
 
 /// Returns the state of a fallback that was pending. `node` is `None` if the Node is gone.
-fn current(node: Option<&Node>, owner: &Owner) -> NodeFallback {
-    // A retry keeps the annotation of the previous NodeOp.
-    let pending = node
-        .and_then(PendingVerification::from_node)
-        .filter(|pending| {
-            Owner::parse(&pending.operation).is_some_and(|by| by.has_same_name(owner))
-        })
-        .and_then(|pending| pending.fallback);
-    if let Some(fallback) = pending {
+fn current(node: Option<&Node>) -> NodeFallback {
+    // The annotation may name an earlier upgrade, if this one has only verified the node again.
+    if let Some(fallback) = node.and_then(verification::fallback) {
         return fallback.to_status();
     }
     let has_fallen_back = node

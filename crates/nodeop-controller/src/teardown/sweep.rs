@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use api_types::conditions::has_finished;
 use api_types::names::ANNOTATION_CORDONED_BY;
+use api_types::next_boot::NextBoot;
 use api_types::nodeop::{NodeOp, NodePhase};
 use api_types::nodeopupgrade::NodeOpUpgrade;
 use k8s_openapi::api::core::v1::Node;
@@ -22,7 +23,7 @@ use tokio::time::Instant;
 
 use crate::annotations::claims::{self, Cordon, Owner, claimed_by, cordoned_by};
 use crate::annotations::marks;
-use crate::annotations::verification::PendingVerification;
+use crate::annotations::verification::{self, PendingVerification};
 use crate::cleanup::has_finalizer;
 use crate::context::{Context, WatchedNodeOp};
 use crate::state::entry::is_in_progress;
@@ -131,10 +132,7 @@ async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
     let found = stored::read::<NodeOp>(&context.requests, &owner.namespace, &owner.name).await?;
     let cordon = match found {
         None if awaits_successor(context, owner).await? => Cordon::Keep,
-        None => {
-            cancel_fallback(context, node, owner).await?;
-            Cordon::RemoveOwn
-        }
+        None => end_verification(context, node, owner).await?,
         Some(Stored::Readable(node_op)) if Owner::from_node_op(&node_op) == *owner => {
             let entries = node_op.status.as_ref().map(|status| &status.node_statuses);
             let entry = entries.and_then(|entries| entries.get(node));
@@ -158,18 +156,28 @@ async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
     Ok(())
 }
 
-/// Cancels the fallback of a node whose upgrade is gone. The node loses its cordon then too.
-async fn cancel_fallback(context: &Context, name: &str, owner: &Owner) -> Result<()> {
+/// Lets a node whose operation is gone keep its image, and returns what becomes of its cordon.
+///
+/// A node that has failed with its image and has a time for its fallback keeps both the fallback
+/// and the cordon. Git deletes an upgrade whenever its user renames it, so a deletion does not say
+/// that the node is healthy.
+async fn end_verification(context: &Context, name: &str, owner: &Owner) -> Result<Cordon> {
     let Some(node) = claims::read_node(context, name).await? else {
-        return Ok(());
+        return Ok(Cordon::RemoveOwn);
     };
+    let has_time = verification::fallback(&node).is_some_and(|fallback| fallback.time.is_some());
+    // The command that has left this mark has stopped the watchdog of the failed image.
+    let has_newer_image = NextBoot::from_node(&node).is_some();
+    if has_time && !has_newer_image {
+        return Ok(Cordon::Keep);
+    }
     let is_of_owner = PendingVerification::from_node(&node)
         .and_then(|pending| Owner::parse(&pending.operation))
         .is_some_and(|operation| operation == *owner);
     if is_of_owner && !may_get_image(context, &node) {
         marks::keep_image(context, &node).await?;
     }
-    Ok(())
+    Ok(Cordon::RemoveOwn)
 }
 
 /// Returns `true` if an operation has claimed the node and is not being deleted. It may be another
