@@ -9,11 +9,9 @@ mod transitions;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::ImageReference;
-use api_types::agent::{UpgradeCode, UpgradeStage, WatchdogBlocker, code_of};
+use api_types::agent::UpgradeStage;
 use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, types};
-use api_types::nodeop::{
-    FallbackPhase, NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeState, NodeStatus,
-};
+use api_types::nodeop::{NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeStatus};
 use api_types::nodeopupgrade::{
     HistoryEntry, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, UpgradeResult, target_version,
 };
@@ -38,20 +36,6 @@ const MAX_HISTORY: usize = 10;
 const MAX_FAILED_NODES: usize = 50;
 /// Minimum time between two writes that report only progress.
 const MIN_PROGRESS_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
-
-/// Appended to the message of a node that has not returned from its reboot, if its watchdog is
-/// armed.
-const FALLBACK_FAILED_TOO: &str =
-    "The previous image has not come up either, so the new image is probably not the cause.";
-/// Appended instead if the previous image may not read the node's datastore.
-const FALLBACK_NEEDS_SNAPSHOT: &str = "The node does not fall back by itself (KubernetesChange). \
-    Repair it at its console. Do not boot the previous image unless you also restore a snapshot of \
-    the datastore.";
-/// The remedy if the new system boots but its kubelet does not start, and there is no automatic
-/// fallback. Kairos itself falls back only if the system does not boot.
-const MANUAL_FALLBACK: &str = "To boot the previous image, run";
-const SELECT_FALLBACK_IN_GRUB: &str = "grub2-editenv /oem/grubenv set next_entry=fallback";
-const SELECT_FALLBACK_IN_SYSTEMD_BOOT: &str = "kairos-agent bootentry --select fallback";
 
 /// Returns `true` if the upgrade has its result, even if a rollback still follows. The Go operator
 /// wrote only a phase.
@@ -197,36 +181,7 @@ fn all_nodes(
             nodes.insert(name.clone(), entry);
         }
     }
-    for (name, mut entry) in reported {
-        // A node that has never rebooted has not tried the new system, so it needs no fallback.
-        let has_rebooted = entry.state != Some(NodeState::NotRebooted);
-        // If the node has come back since, the message already says what becomes of it.
-        let is_down = entry.fallback.as_ref().is_none_or(|fallback| {
-            fallback.phase == FallbackPhase::Pending && fallback.time.is_none()
-        });
-        if entry.reason == Some(NodeReason::RebootTimedOut) && has_rebooted && is_down {
-            let report = entry.report.as_deref().unwrap_or_default();
-            let blocker = code_of::<WatchdogBlocker>(report);
-            let select = match blocker {
-                Some(WatchdogBlocker::TrustedBoot) => SELECT_FALLBACK_IN_SYSTEMD_BOOT,
-                _ => SELECT_FALLBACK_IN_GRUB,
-            };
-            let manual = format!("{MANUAL_FALLBACK} `{select} && reboot` on the node.");
-            let advice = match blocker {
-                Some(WatchdogBlocker::KubernetesChange) => FALLBACK_NEEDS_SNAPSHOT.to_owned(),
-                Some(blocker) => {
-                    format!("The node does not fall back by itself ({blocker}). {manual}")
-                }
-                None if code_of(report) == Some(UpgradeCode::WatchdogArmed) => {
-                    FALLBACK_FAILED_TOO.to_owned()
-                }
-                None => manual,
-            };
-            append(&mut entry, &advice);
-        }
-        note_missing_watchdog(&mut entry);
-        nodes.insert(name, entry);
-    }
+    nodes.extend(reported);
     nodes
 }
 
@@ -241,30 +196,6 @@ fn done_nodes<'a>(
         let uid = entry.internal.node_uid.as_ref();
         excluded.contains(name) || uid.is_some_and(|uid| excluded.contains(uid))
     })
-}
-
-/// Adds a warning and its cause to the message of an in-progress node that will not fall back
-/// automatically.
-fn note_missing_watchdog(entry: &mut NodeStatus) {
-    if entry.phase.is_terminal() {
-        return;
-    }
-    let Some(blocker) = entry.report.as_deref().and_then(code_of::<WatchdogBlocker>) else {
-        return;
-    };
-    let cause = blocker.explanation();
-    append(
-        entry,
-        &format!("The node has no rollback watchdog: {cause}."),
-    );
-}
-
-/// Adds a sentence to the message of a node.
-fn append(entry: &mut NodeStatus, sentence: &str) {
-    entry.message = Some(match entry.message.as_deref() {
-        None | Some("") => sentence.to_owned(),
-        Some(message) => format!("{}. {sentence}", message.trim_end_matches('.')),
-    });
 }
 
 /// Adds the nodes that earlier NodeOps have finished to the counts.

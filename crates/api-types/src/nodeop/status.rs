@@ -245,6 +245,11 @@ pub struct InternalStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 
+    /// The part of the message of a wait that says what holds the node up. Only set if the
+    /// message says more than that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait: Option<String>,
+
     /// The seconds for which the node's rollback watchdog waits for the verification,
     /// once the node has joined the cluster. Not set if the command has armed no watchdog.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -754,6 +754,7 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
             };
         } else {
             entry.message = None;
+            entry.internal.wait = None;
         }
     }
     // If the status is still too large, drop the recorded runs of Pods. A soak then notices only

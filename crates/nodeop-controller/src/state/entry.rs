@@ -1,7 +1,7 @@
 //! The entry of one node in `status.nodeStatuses`, and the outcomes that change it. Pure functions.
 
 use api_types::Purpose;
-use api_types::agent::{NodeRole, StepResult};
+use api_types::agent::{NodeRole, StepResult, UpgradeCode, WatchdogBlocker, code_of};
 use api_types::nodeop::{
     InternalStatus, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, NodeWarning,
 };
@@ -131,25 +131,41 @@ fn phase(step: NodeStep) -> NodePhase {
 
 /// Writes an outcome into the entry. `Timeouts::record` calls this and then updates the timers.
 pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
+    let report = entry.report.clone().unwrap_or_default();
+    let watchdog = code_of::<WatchdogBlocker>(&report)
+        .map(|blocker| {
+            format!(
+                "The node has no rollback watchdog: {}",
+                blocker.explanation()
+            )
+        })
+        .unwrap_or_default();
+    entry.internal.wait = None;
     let (reason, message) = match outcome {
-        StepOutcome::InProgress => (None, activity(entry).to_owned()),
+        StepOutcome::InProgress => (None, sentences([activity(entry), &watchdog])),
         StepOutcome::Wait(WaitReason::DrainBlocked, cause) => {
             let StepResult {
                 text, next_step, ..
             } = StepResult::from(cause.as_str());
-            let message = sentences([text.as_str(), &next_step.unwrap_or_default()]);
+            let message = sentences([text.as_str(), &next_step.unwrap_or_default(), &watchdog]);
             (Some(NodeReason::DrainBlocked), message)
         }
         StepOutcome::Wait(reason, cause) => {
             let next_step = reason.next_step().unwrap_or_default();
-            (Some(reason.into()), sentences([&cause, next_step]))
+            if !next_step.is_empty() || !watchdog.is_empty() {
+                entry.internal.wait = Some(one_line(&sentences([&*cause]), MAX_MESSAGE_BYTES));
+            }
+            (
+                Some(reason.into()),
+                sentences([&cause, next_step, &watchdog]),
+            )
         }
         StepOutcome::Next(step) => {
             entry.step = Some(step);
             entry.phase = phase(step);
             entry.since = Some(Time(now));
             entry.internal.replacements = None;
-            (None, activity(entry).to_owned())
+            (None, sentences([activity(entry), &watchdog]))
         }
         StepOutcome::Completed(message) => {
             finish(entry, NodePhase::Completed);
@@ -157,7 +173,12 @@ pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp
         }
         StepOutcome::Skipped(why) => {
             finish(entry, NodePhase::Completed);
-            (Some(NodeReason::Skipped), format!("Skipped: {why}"))
+            let message = match code_of(&report) {
+                // The upgrade quotes this message, after saying that the node was not rolled back.
+                Some(UpgradeCode::NotRolledBack) => why,
+                _ => format!("Skipped: {why}"),
+            };
+            (Some(NodeReason::Skipped), message)
         }
         StepOutcome::Failed(reason, message) => {
             finish(entry, NodePhase::Failed);
@@ -170,12 +191,8 @@ pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp
 
 /// Returns the message of the recorded wait, without the next step that [`apply`] has added.
 pub(crate) fn cause_of_wait(entry: &NodeStatus) -> String {
-    let message = entry.message.as_deref().unwrap_or_default();
-    let next_step = WaitReason::recorded_in(entry).and_then(WaitReason::next_step);
-    message
-        .trim_end_matches(next_step.unwrap_or_default())
-        .trim_end()
-        .to_owned()
+    let cause = entry.internal.wait.as_ref().or(entry.message.as_ref());
+    cause.cloned().unwrap_or_default()
 }
 
 /// Returns `internal.failure` for the cause of a failure: the cause without its next step, and

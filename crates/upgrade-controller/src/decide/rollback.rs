@@ -269,16 +269,12 @@ fn mirror(rollback: &mut FollowUpStatus, node_op: &NodeOp) {
 }
 
 fn to_rollback_node(entry: &NodeStatus) -> NodeStatus {
-    let skipped = |why| NodeStatus {
-        last_updated: entry.last_updated.clone(),
-        ..skipped(why)
-    };
     match (entry.phase, entry.reason) {
-        (NodePhase::Failed, Some(NodeReason::Replaced)) => skipped(STOPPED),
-        (NodePhase::Completed, Some(NodeReason::Skipped)) => {
-            let message = entry.message.as_deref().unwrap_or_default();
-            skipped(message.trim_start_matches("Skipped: "))
-        }
+        (NodePhase::Failed, Some(NodeReason::Replaced)) => NodeStatus {
+            last_updated: entry.last_updated.clone(),
+            ..skipped(STOPPED)
+        },
+        (NodePhase::Completed, Some(NodeReason::Skipped)) => FollowUpStatus::entry(entry),
         // The drain may have moved a broken Pod to a node that has succeeded, and keeps the image.
         (NodePhase::Completed, _) => NodeStatus {
             message: entry

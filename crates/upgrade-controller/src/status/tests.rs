@@ -64,46 +64,6 @@ fn only_progress_writes_are_delayed() {
     }
 }
 
-#[test]
-fn reboot_timeout_explains_fallback() {
-    let entries = "nodeStatuses: {a: {phase: Failed, reason: RebootTimedOut, message: x}, guarded: \
-        {phase: Failed, reason: RebootTimedOut, report: WatchdogArmed, message: x}, alpine: \
-        {phase: Failed, reason: RebootTimedOut, report: NoSystemd, message: x}, up: {phase: \
-        Failed, reason: RebootTimedOut, state: NotRebooted, report: WatchdogArmed, message: x}, b: \
-        {phase: Failed, reason: NodeNotReady, message: x}, signed: \
-        {phase: Failed, reason: RebootTimedOut, report: TrustedBoot, message: x}}";
-    let reported = serde_saphyr::from_str(entries).unwrap();
-    let node_op = NodeOp::new("to-v2", NodeOpSpec::default());
-    let status = mirror(&upgrade("image: i"), &node_op, &reported);
-    let message = |node: &str| status.node_statuses[node].message.clone().unwrap();
-    let command = "`grub2-editenv /oem/grubenv set next_entry=fallback && reboot` on the node.";
-    assert!(message("a").starts_with("x. ") && message("a").ends_with(command));
-    assert_eq!(message("b"), "x");
-    assert_eq!(message("up"), "x");
-    assert!(message("guarded").contains("the new image is probably not the cause"));
-    assert!(
-        message("signed")
-            .ends_with("`kairos-agent bootentry --select fallback && reboot` on the node.")
-    );
-    let alpine = message("alpine");
-    assert!(
-        alpine.contains("(NoSystemd)") && alpine.ends_with(command),
-        "{alpine}"
-    );
-}
-
-#[test]
-fn reboot_timeout_after_kubernetes_change_names_snapshot() {
-    let entries = "nodeStatuses: {a: {phase: Failed, reason: RebootTimedOut, \
-        report: KubernetesChange, message: x}}";
-    let reported = serde_saphyr::from_str(entries).unwrap();
-    let node_op = NodeOp::new("to-v2", NodeOpSpec::default());
-    let status = mirror(&upgrade("image: i"), &node_op, &reported);
-    let message = status.node_statuses["a"].message.as_deref().unwrap();
-    assert!(message.contains("snapshot"), "{message}");
-    assert!(!message.contains("reboot`"), "{message}");
-}
-
 /// Each row contains the last entry of a node, the reason of its Event, and the label of its
 /// metric.
 const NODE_RESULTS: &str = "
@@ -220,25 +180,6 @@ fn node_warning_is_reported_once() {
     ];
     assert_eq!(events(&drained, &done), expected);
     assert_eq!(events(&done, &done), []);
-}
-
-#[test]
-fn missing_watchdog_is_explained() {
-    let node_op = NodeOp::new("to-v2", NodeOpSpec::default());
-    let reported = crate::testing::node_op_status(
-        "nodeStatuses:
-  alpine: {phase: Running, report: NoSystemd}
-  paused: {phase: Running, report: NoCurl, message: it waits}
-  armed: {phase: Running, report: WatchdogArmed}",
-    );
-    let nodes = mirror(&upgrade("image: i"), &node_op, &reported).node_statuses;
-    let messages = ["alpine", "paused", "armed"].map(|node| nodes[node].message.as_deref());
-    let expected = [
-        Some("The node has no rollback watchdog: it does not run systemd."),
-        Some("it waits. The node has no rollback watchdog: the image has no curl."),
-        None,
-    ];
-    assert_eq!(messages, expected);
 }
 
 #[test]

@@ -12,6 +12,7 @@ use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::text::one_line;
 
+use super::fallback::describe_fallback_of_down_node;
 use crate::annotations::claims::Cordon;
 use crate::annotations::marks::{self, Service};
 use crate::annotations::verification;
@@ -124,7 +125,14 @@ pub(super) async fn finish(
             .is_some_and(NodeState::is_changed)
             .then(|| failure(cause));
     }
-    Ok(describe(outcome, name, node, entry, was_cordoned))
+    Ok(describe(
+        outcome,
+        pass.node_op.purpose(),
+        name,
+        node,
+        entry,
+        was_cordoned,
+    ))
 }
 
 /// Uncordons the nodes that have failed earlier, if a failure in this pass leaves no other node for
@@ -180,6 +188,7 @@ pub(crate) async fn uncordon_last_nodes(
 /// Adds the state of the node and the next step to the message of its result.
 fn describe(
     outcome: StepOutcome,
+    purpose: Purpose,
     name: &str,
     node: Option<&Node>,
     entry: &NodeStatus,
@@ -232,7 +241,10 @@ fn describe(
         let next_step = fallback
             .map(|fallback| fallback.describe(name))
             .or(next_step);
-        let rest = sentences(facts.iter().chain(&next_step).map(String::as_str));
+        let manual_fallback = (purpose == Purpose::Install && state == Some(NodeState::Down))
+            .then(|| describe_fallback_of_down_node(entry));
+        let rest = [facts, next_step, manual_fallback];
+        let rest = sentences(rest.iter().flatten().map(String::as_str));
         if rest.is_empty() {
             return cause;
         }

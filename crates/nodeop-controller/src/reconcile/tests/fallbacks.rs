@@ -59,3 +59,60 @@ async fn renamed_upgrade_reports_inherited_fallback() {
     settle(&mut world).await;
     assert_eq!(entry_json(&world, "a")["fallback"]["phase"], "Pending");
 }
+
+/// Returns an upgrade in which `a` has not come back from its reboot.
+async fn down(report: &str) -> World {
+    let mut world = rebooting(report).await;
+    world.set_ready("a", false);
+    run_for(&mut world, 400).await;
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn reboot_timeout_explains_fallback() {
+    let grub = "run `grub2-editenv /oem/grubenv set next_entry=fallback && reboot` on the node.";
+    let without_systemd = format!("(NoSystemd). To boot the previous image, {grub}");
+    for (report, advice) in [
+        ("", grub),
+        ("NoSystemd", &without_systemd),
+        (
+            "TrustedBoot",
+            "`kairos-agent bootentry --select fallback && reboot` on the node.",
+        ),
+        (
+            "WatchdogArmed 1800s",
+            "falls back after up to three power cycles.",
+        ),
+        (
+            "KubernetesChange",
+            "unless you also restore a snapshot of the datastore.",
+        ),
+    ] {
+        let message = message(&down(report).await, "a");
+        assert!(message.ends_with(advice), "{message}");
+        assert_eq!(message.contains("reboot`"), advice.contains("reboot`"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_has_not_rebooted_needs_no_fallback() {
+    let mut world = rebooting("").await;
+    run_for(&mut world, 600).await;
+    assert_failed(&world, "a", NodeReason::RebootTimedOut, "has not rebooted");
+    assert!(!message(&world, "a").contains("previous image"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_watchdog_is_explained() {
+    for (report, expected) in [
+        ("NoSystemd", Some("it does not run systemd.")),
+        ("NoCurl", Some("the image has no curl.")),
+        ("WatchdogArmed 1800s", None),
+    ] {
+        let mut world = rebooting(report).await;
+        settle(&mut world).await;
+        let message = message(&world, "a");
+        let cause = message.split(" The node has no rollback watchdog: ").nth(1);
+        assert_eq!(cause, expected, "{message}");
+    }
+}

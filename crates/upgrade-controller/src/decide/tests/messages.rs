@@ -21,11 +21,9 @@ fn running() -> Fixture {
     Fixture::with_status(SPEC, RUNNING, "a: {phase: Running}")
 }
 
-fn down(report: &str) -> Fixture {
-    let node = format!(
-        "a: {{phase: Failed, reason: RebootTimedOut, state: Down, message: m, report: '{report}'}}"
-    );
-    Fixture::with_status(SPEC, FAILED, &node)
+fn down() -> Fixture {
+    let node = "a: {phase: Failed, reason: RebootTimedOut, state: Down, message: m}";
+    Fixture::with_status(SPEC, FAILED, node)
 }
 
 #[rustfmt::skip]
@@ -41,7 +39,7 @@ const SITUATIONS: &[Situation] = &[
     ("an edit waits for a node", || after(running(), |fixture| {
         fixture.edit("image: other");
     })),
-    ("an edit follows a failure", || after(down("WatchdogArmed"), |fixture| {
+    ("an edit follows a failure", || after(down(), |fixture| {
         fixture.edit("image: i\ndebug: true");
     })),
     ("a rollback runs", || rollback::started(rollback::SPEC)),
@@ -49,7 +47,7 @@ const SITUATIONS: &[Situation] = &[
         fixture.report_rollback(COMPLETED, "b: {phase: Completed}");
     })),
     ("a rollback skips its node", || after(rollback::started(rollback::SPEC), |fixture| {
-        let node = "b: {phase: Completed, reason: Skipped, message: 'Skipped: WHY.'}";
+        let node = "b: {phase: Completed, reason: Skipped, message: WHY.}";
         fixture.report_rollback(COMPLETED, node);
     })),
     ("a rollback fails", || after(rollback::started(rollback::SPEC), |fixture| {
@@ -79,9 +77,6 @@ const SITUATIONS: &[Situation] = &[
         (metadata.owner_references, metadata.labels) = (None, None);
     })),
     ("a failed upgrade is restored", || after(intent::finished(SPEC, FAILED, ""), intent::restore)),
-    ("a node with a watchdog does not come back", || down("WatchdogArmed")),
-    ("a node with Trusted Boot does not come back", || down("TrustedBoot")),
-    ("a node without a report does not come back", || down("")),
     ("the recovery system is written", || recovery::started(BOTH)),
     ("the recovery system fails", || after(recovery::started(BOTH), |fixture| {
         fixture.report_recovery(FAILED, "a: {phase: Failed}");
