@@ -32,10 +32,10 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: A failed node was not rolled back
+      summary: A rollback has not undone a failed upgrade
       description: >-
         The upgrade {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }} has
-        failed, and its rollback was skipped, was rejected or has failed too. Its status has both causes.
+        failed, and its rollback was skipped, was rejected or has not helped. Its status has both causes.
       runbook_url: docs/troubleshooting.md#kairosrollbackfailed
   - alert: KairosUpgradeStalled
     expr: time() - max by (cluster, resource_namespace, name) (kairos_upgrade_last_progress_timestamp_seconds) > 2700

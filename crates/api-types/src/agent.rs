@@ -253,6 +253,8 @@ pub enum UpgradeCode {
 
     /// Verified: the node runs the new system.
     Upgraded,
+    /// Verified: after a rollback, the node runs its previous image.
+    RolledBack,
     /// Not verified: the node runs a system other than its active one.
     FellBack,
     /// Not verified: the node runs a different version or digest than the image has.

@@ -104,11 +104,11 @@ fn run_step(args: &RollbackArgs, container: &Container<'_>) -> Result<Exit, Exit
                 ));
             }
             let warning = verify_components(container, &host)?;
+            let text = "The node runs its previous image, and boots it until the next upgrade.";
+            let version = Release::read(&host)?.full_version();
             Ok(Exit::success(StepResult {
                 warning,
-                ..StepResult::plain(
-                    "The node runs its previous image, and boots it until the next upgrade.",
-                )
+                ..StepResult::new(UpgradeCode::RolledBack, text).with_version(version.as_deref())
             }))
         }
     }

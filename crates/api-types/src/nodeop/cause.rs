@@ -16,9 +16,12 @@ impl NodeStatus {
     /// Returns the code in a `report` if it is one with which the node agent fails a node.
     fn failure_code_in(report: &str) -> Option<&str> {
         let is_failure = match code_of(report) {
-            Some(UpgradeCode::UpToDate | UpgradeCode::WatchdogArmed | UpgradeCode::Upgraded) => {
-                false
-            }
+            Some(
+                UpgradeCode::UpToDate
+                | UpgradeCode::WatchdogArmed
+                | UpgradeCode::Upgraded
+                | UpgradeCode::RolledBack,
+            ) => false,
             Some(_) => true,
             None => code_of::<OverridableCheck>(report).is_some(),
         };

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use super::cause::main_failure;
 use super::fallback::FallbackPhase;
 use super::status::{NodePhase, NodeState, NodeStatus, RebootStatus};
+use crate::agent::{WatchdogBlocker, code_of};
 
 /// The state of a failed node now, and the next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,9 @@ pub enum FailedState {
     NotBooted,
     /// The node has not come back from its reboot.
     Down,
+    /// The node is back after its reboot timeout, or a rollback has rebooted it without verifying
+    /// it. No Pod has confirmed which image it runs.
+    OnUnknownImage,
     /// The node runs the image, and keeps it.
     OnFailedImage,
     /// The node's watchdog is going to boot the previous image, once the node runs the new one.
@@ -46,13 +50,15 @@ pub enum FailedState {
 pub enum NextStep {
     /// Fix the cause, and retry.
     Retry,
+    /// Retry once a Pod can pull its image. The OS image is the less likely cause.
+    CheckRegistry,
     /// Do what the message of the failure says. A retry would end in the same way.
     FollowCause,
     /// Nothing, until the rollback has a result.
     Wait,
     /// Set another image, because a retry would install the one that the node has left.
     SetWorkingImage,
-    /// Roll the node back by hand, and set another image.
+    /// Roll the node back by hand, which is right for either image, and set another image.
     RollBack,
 }
 
@@ -60,34 +66,59 @@ impl FailedNode {
     /// Assesses the entry of a failed node. `rollback` is the node's entry in the upgrade's
     /// `status.rollback`, if it has one.
     pub fn assess(entry: &NodeStatus, rollback: Option<&NodeStatus>) -> Self {
-        let fallback = entry.fallback.as_ref().map(|fallback| fallback.phase);
-        let state = match (rollback, entry.state) {
-            (Some(rollback), _) if rollback.has_succeeded() => FailedState::RolledBack,
-            (Some(rollback), _) if !rollback.phase.is_terminal() => FailedState::RollingBack,
-            _ if fallback == Some(FallbackPhase::Pending) => FailedState::AboutToFallBack,
-            _ if entry.has_fallen_back() => FailedState::FellBack,
-            (_, Some(NodeState::NotStarted | NodeState::Unchanged)) => FailedState::Unchanged,
-            (_, Some(NodeState::Down)) => FailedState::Down,
-            (_, Some(NodeState::Unverified)) => FailedState::OnFailedImage,
-            _ if entry.reboot_status == Some(RebootStatus::Completed) => FailedState::OnFailedImage,
-            (_, Some(NodeState::Changed | NodeState::NotRebooted) | None) => FailedState::NotBooted,
-        };
+        let after_rollback = rollback.and_then(state_after_rollback);
+        let state = after_rollback.unwrap_or_else(|| own_state(entry));
+        // The previous image may not read the datastore, so a rollback would reject this node.
+        let has_new_kubernetes =
+            entry.report.as_deref().and_then(code_of) == Some(WatchdogBlocker::KubernetesChange);
         let next_step = match (state, rollback.map(|rollback| rollback.phase)) {
             (FailedState::RollingBack, _) => NextStep::Wait,
-            (_, Some(NodePhase::Failed)) => NextStep::RollBack,
+            (FailedState::RolledBack, _) if entry.internal.pod_lacks_image => {
+                NextStep::CheckRegistry
+            }
             (FailedState::RolledBack, _) | (FailedState::FellBack, None) => {
                 NextStep::SetWorkingImage
             }
+            (_, Some(NodePhase::Failed)) if after_rollback.is_none() => NextStep::RollBack,
+            (FailedState::OnUnknownImage, None) if !has_new_kubernetes => NextStep::RollBack,
             (_, None) if entry.is_retryable() => NextStep::Retry,
-            // A skipped rollback also says itself what to do.
+            // A rollback that was skipped, or has rebooted the node in vain, also says what to do.
             _ => NextStep::FollowCause,
         };
         Self { state, next_step }
     }
 }
 
+/// Returns `None` if the rollback has ended without rebooting the node.
+fn state_after_rollback(rollback: &NodeStatus) -> Option<FailedState> {
+    match rollback.state {
+        _ if !rollback.phase.is_terminal() => Some(FailedState::RollingBack),
+        _ if rollback.has_succeeded() || rollback.has_failed_for_workloads() => {
+            Some(FailedState::RolledBack)
+        }
+        Some(NodeState::Down) => Some(FailedState::Down),
+        Some(NodeState::Unverified) => Some(FailedState::OnUnknownImage),
+        _ => (rollback.reboot_status == Some(RebootStatus::Completed))
+            .then_some(FailedState::OnUnknownImage),
+    }
+}
+
+fn own_state(entry: &NodeStatus) -> FailedState {
+    let fallback = entry.fallback.as_ref().map(|fallback| fallback.phase);
+    match entry.state {
+        _ if entry.has_fallen_back() => FailedState::FellBack,
+        _ if entry.internal.has_returned => FailedState::OnUnknownImage,
+        _ if fallback == Some(FallbackPhase::Pending) => FailedState::AboutToFallBack,
+        Some(NodeState::NotStarted | NodeState::Unchanged) => FailedState::Unchanged,
+        Some(NodeState::Down) => FailedState::Down,
+        Some(NodeState::Unverified) => FailedState::OnFailedImage,
+        _ if entry.reboot_status == Some(RebootStatus::Completed) => FailedState::OnFailedImage,
+        Some(NodeState::Changed | NodeState::NotRebooted) | None => FailedState::NotBooted,
+    }
+}
+
 /// Returns `true` if a retry is the next step for a failed operation. A retry reaches all failed
-/// nodes, so it is not if any of them has left the image. `rollback` is `status.rollback.nodes`.
+/// nodes, so it is not if any of them needs another image. `rollback` is `status.rollback.nodes`.
 pub fn should_retry(
     nodes: &BTreeMap<String, NodeStatus>,
     rollback: Option<&BTreeMap<String, NodeStatus>>,
@@ -95,11 +126,13 @@ pub fn should_retry(
     let next_step = |(name, entry): (&String, &NodeStatus)| {
         FailedNode::assess(entry, rollback.and_then(|nodes| nodes.get(name))).next_step
     };
-    main_failure(nodes).is_none_or(|node| next_step(node) == NextStep::Retry)
+    let is_retry = |step| matches!(step, NextStep::Retry | NextStep::CheckRegistry);
+    main_failure(nodes).map(next_step).is_none_or(is_retry)
         && nodes
             .iter()
             .filter(|(_, entry)| entry.phase == NodePhase::Failed)
-            .all(|node| matches!(next_step(node), NextStep::Retry | NextStep::FollowCause))
+            .map(next_step)
+            .all(|step| is_retry(step) || step == NextStep::FollowCause)
 }
 
 impl NextStep {
@@ -109,10 +142,14 @@ impl NextStep {
         match self {
             Self::Retry | Self::FollowCause | Self::Wait => None,
             Self::SetWorkingImage => Some("Set spec.image to a working image.".to_owned()),
-            // The advice of its NodeOp, such as to raise a timeout, starts no second rollback.
+            Self::CheckRegistry => Some(
+                "Check the Pod's image and its registry, and retry. If only upgraded nodes cannot \
+                 pull it, fix spec.image."
+                    .to_owned(),
+            ),
             Self::RollBack => Some(format!(
-                "The rollback is not repeated. Run `kubectl kairos rollback {node}` unless you \
-                 already have, and set spec.image to a working image."
+                "Run `kubectl kairos rollback {node}` unless you already have, and set spec.image \
+                 to a working image."
             )),
         }
     }
@@ -140,11 +177,15 @@ mod tests {
     #[test]
     fn entry_decides_without_rollback() {
         let rejected = json!({"state": "NotStarted", "reason": "WrongArchitecture"});
+        let late =
+            |report| json!({"state": "Down", "report": report, "internal": {"hasReturned": true}});
         let soaked = json!({"state": "Changed", "rebootStatus": "completed"});
         for (entry, expected) in [
             (rejected, (Unchanged, FollowCause)),
             (json!({"state": "NotRebooted"}), (NotBooted, Retry)),
             (json!({"state": "Down"}), (Down, Retry)),
+            (late("WatchdogArmed 1800s"), (OnUnknownImage, RollBack)),
+            (late("KubernetesChange"), (OnUnknownImage, Retry)),
             (soaked, (OnFailedImage, Retry)),
             (without_network("Pending"), (AboutToFallBack, Retry)),
             (without_network("Cancelled"), (OnFailedImage, Retry)),
@@ -171,11 +212,21 @@ mod tests {
 
     #[test]
     fn rollback_ends_advice_to_retry() {
+        let failed = |reason, state| json!({"phase": "Failed", "reason": reason, "state": state});
         let skipped = json!({"phase": "Completed", "reason": "Skipped"});
         for (rollback, expected) in [
             (json!({"phase": "Preflight"}), (RollingBack, Wait)),
             (json!({"phase": "Completed"}), (RolledBack, SetWorkingImage)),
             (json!({"phase": "Failed"}), (OnFailedImage, RollBack)),
+            (failed("RebootTimedOut", "Down"), (Down, FollowCause)),
+            (
+                failed("VerifyFailed", "Unverified"),
+                (OnUnknownImage, FollowCause),
+            ),
+            (
+                failed("WorkloadsNotReady", "Unverified"),
+                (RolledBack, SetWorkingImage),
+            ),
             (skipped, (OnFailedImage, FollowCause)),
         ] {
             assert_eq!(assess(without_network("Cancelled"), rollback), expected);

@@ -31,7 +31,7 @@ pub enum FallbackPhase {
 }
 
 impl NodeFallback {
-    /// Returns the state of the node and the next step, for the message of its failure.
+    /// Returns the state of the fallback and how to cancel it, for the message of the failure.
     pub fn describe(&self, node: &str) -> String {
         let keep = format!(
             "To keep the new image, run `kubectl annotate node {node} \
@@ -46,8 +46,7 @@ impl NodeFallback {
                 format!("If the node comes up with the new image, it falls back later. {keep}")
             }
             (FallbackPhase::Completed, _) => {
-                "The node has fallen back to its previous image. Set spec.image to a working image."
-                    .to_owned()
+                "The node has fallen back to its previous image.".to_owned()
             }
             (FallbackPhase::Cancelled, _) => "The node no longer falls back by itself.".to_owned(),
         }

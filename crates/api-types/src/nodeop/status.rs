@@ -245,6 +245,14 @@ pub struct InternalStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 
+    /// True if the node has failed for a Pod whose own image could not be pulled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub pod_lacks_image: bool,
+
+    /// True if the node was down when it failed in an upgrade, and has been Ready since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_returned: bool,
+
     /// The part of the message of a wait that says what holds the node up. Only set if the
     /// message says more than that.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -528,6 +536,15 @@ impl NodeStatus {
         self.phase == NodePhase::Failed
             && self.reason != Some(NodeReason::Replaced)
             && self.state.is_some_and(NodeState::is_changed)
+    }
+
+    /// Returns `true` if the node has passed its verification, and then failed for its workloads.
+    pub fn has_failed_for_workloads(&self) -> bool {
+        self.phase == NodePhase::Failed
+            && matches!(
+                self.reason,
+                Some(NodeReason::WorkloadsNotReady | NodeReason::DaemonSetNotReady)
+            )
     }
 
     /// Returns `true` if the node has fallen back to its previous image, before or after it failed.

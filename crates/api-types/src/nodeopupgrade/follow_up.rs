@@ -41,12 +41,4 @@ impl FollowUpStatus {
     pub fn is_finished(&self) -> bool {
         self.nodes.values().all(|node| node.phase.is_terminal())
     }
-
-    /// Returns the names of the nodes that have succeeded, in alphabetical order.
-    pub fn succeeded(&self) -> impl Iterator<Item = &String> {
-        self.nodes
-            .iter()
-            .filter(|(_, node)| node.has_succeeded())
-            .map(|(name, _)| name)
-    }
 }

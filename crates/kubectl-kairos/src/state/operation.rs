@@ -9,9 +9,7 @@ use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
     NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, should_retry,
 };
-use api_types::nodeopupgrade::{
-    Deferral, FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase,
-};
+use api_types::nodeopupgrade::{Deferral, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ApiResource;
@@ -262,9 +260,9 @@ impl Operation {
         let failed = (counts.failed > 0).then(|| format!("{} failed", counts.failed));
         let rolled_back = match self
             .status
-            .rollback
-            .iter()
-            .flat_map(FollowUpStatus::succeeded)
+            .node_statuses
+            .keys()
+            .filter(|name| self.status.is_rolled_back(name))
             .count()
         {
             0 => None,

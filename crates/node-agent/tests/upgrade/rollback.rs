@@ -237,7 +237,7 @@ fn verify_requires_previous_image() {
     node.write("proc/cmdline", PASSIVE);
     let message = node.run("verify").unwrap();
     assert!(
-        message.starts_with("The node runs its previous image"),
+        message.starts_with("RolledBack; The node runs its previous image"),
         "{message}"
     );
 }

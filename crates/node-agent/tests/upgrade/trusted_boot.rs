@@ -477,7 +477,12 @@ fn rollback_marks_active_entry_as_failed() {
     assert_eq!(node.entries(), "active+0-3 passive recovery+3");
     assert_eq!(node.roll_back("verify").status, 1);
     node.boot("passive", "v1");
-    assert_eq!(node.roll_back("verify").status, 0);
+    let verified = node.roll_back("verify");
+    assert_eq!(verified.status, 0);
+    assert!(
+        verified.termination.starts_with("RolledBack v1"),
+        "{verified:?}"
+    );
     assert!(
         node.roll_back("preflight")
             .termination

@@ -61,12 +61,12 @@ fn restored_from_backup(
     Some(status::restored(node_op, end, &cordoned, now))
 }
 
-/// Returns the next status if a failed node has fallen back, or no longer will.
+/// Returns the next status if a failed node has come back or fallen back, or no longer will.
 async fn follow_fallbacks(context: &Context, node_op: &NodeOp) -> Result<Option<NodeOpStatus>> {
     let Some(before) = node_op
         .status
         .as_ref()
-        .filter(|status| fallbacks::are_pending(status))
+        .filter(|_| fallbacks::are_pending(node_op))
     else {
         return Ok(None);
     };

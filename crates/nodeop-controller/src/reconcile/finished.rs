@@ -52,7 +52,7 @@ pub(super) async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<Afte
     if let Some(delay) = post_rollout.recheck {
         return Ok(AfterPass::Done(Outcome::Waiting(delay)));
     }
-    if node_op.spec.rollout.include_new_nodes || fallbacks::are_pending(&status) {
+    if node_op.spec.rollout.include_new_nodes || fallbacks::are_pending(node_op) {
         context.pacing.pause(&uid, status.node_statuses.len());
         return Ok(AfterPass::Done(Outcome::Idle));
     }

@@ -1,23 +1,34 @@
 //! Keeps the status of an upgrade's NodeOp true after a node has failed: says when the node is
-//! going to fall back, and later that it has, or that it no longer will. Pure.
+//! going to fall back, and later that it has, or that it no longer will. Also says when a node that
+//! was down has come back. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::Purpose;
 use api_types::next_boot::{Installation, NextBoot};
-use api_types::nodeop::{FallbackPhase, NodeFallback, NodeOpStatus, NodeStatus};
+use api_types::nodeop::{
+    FailedNode, FailedState, FallbackPhase, NodeFallback, NodeOp, NodeOpStatus, NodeReason,
+    NodeState, NodeStatus,
+};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::text::one_line;
 
 use crate::annotations::claims::is_same_node;
 use crate::annotations::verification;
 use crate::state::entry::MAX_MESSAGE_BYTES;
-use crate::state::observed::is_cordoned;
+use crate::state::observed::{is_cordoned, readiness};
 use crate::state::text::sentences;
 
-/// Returns `true` if a node is still going to fall back, so that the status has to follow it.
-pub(crate) fn are_pending(status: &NodeOpStatus) -> bool {
-    status.node_statuses.values().any(is_pending)
+/// Returns `true` if a node is still going to fall back or may still come back, so that the status
+/// has to follow it.
+pub(crate) fn are_pending(node_op: &NodeOp) -> bool {
+    node_op.purpose() == Purpose::Install
+        && node_op
+            .status
+            .iter()
+            .flat_map(|status| status.node_statuses.values())
+            .any(|entry| is_pending(entry) || is_down(entry))
 }
 
 fn is_pending(entry: &NodeStatus) -> bool {
@@ -25,31 +36,25 @@ fn is_pending(entry: &NodeStatus) -> bool {
     phase == Some(FallbackPhase::Pending)
 }
 
-/// Updates the status entries with a pending fallback from their Nodes, which have to be read from
-/// the API server. A cache may not show the annotation yet, and the fallback would look cancelled.
+fn is_down(entry: &NodeStatus) -> bool {
+    entry.state == Some(NodeState::Down)
+        && entry.reason == Some(NodeReason::RebootTimedOut)
+        && !entry.internal.has_returned
+}
+
+/// Updates status entries from their Nodes, which have to be read from the API server. A cache may
+/// not show the annotation yet, and the fallback would look cancelled.
 pub(crate) fn follow(status: &mut NodeOpStatus, nodes: &BTreeMap<String, Option<Node>>) {
     for (name, node) in nodes {
-        let Some(entry) = status.node_statuses.get_mut(name) else {
-            continue;
-        };
-        let node = node.as_ref().filter(|node| is_same_node(node, entry));
-        let fallback = current(node);
-        if entry.fallback.as_ref() == Some(&fallback) {
-            continue;
+        if let Some(entry) = status.node_statuses.get_mut(name)
+            && let Some(updated) = updated(name, entry, node.as_ref())
+        {
+            *entry = updated;
         }
-        let cordon = if node.is_some_and(is_cordoned) {
-            "The node is cordoned"
-        } else {
-            ""
-        };
-        let failure = entry.internal.failure.as_deref().unwrap_or_default();
-        let message = sentences([failure, cordon, &fallback.describe(name)]);
-        entry.message = Some(one_line(&message, MAX_MESSAGE_BYTES));
-        entry.fallback = Some(fallback);
     }
 }
 
-/// Returns the nodes with a pending fallback whose cached Node says something else.
+/// Returns the nodes whose cached Node says something else than their entry.
 pub(crate) fn possibly_outdated<'a>(
     status: &'a NodeOpStatus,
     cached: &'a BTreeMap<String, Arc<Node>>,
@@ -58,10 +63,54 @@ pub(crate) fn possibly_outdated<'a>(
         .node_statuses
         .iter()
         .filter(|(name, entry)| {
-            let node = cached.get(*name).map(AsRef::as_ref);
-            is_pending(entry) && entry.fallback != Some(current(node))
+            updated(name, entry, cached.get(*name).map(AsRef::as_ref)).is_some()
         })
         .map(|(name, _)| name)
+}
+
+/// Returns the entry with what its Node says, or `None` if that is nothing new.
+fn updated(name: &str, before: &NodeStatus, node: Option<&Node>) -> Option<NodeStatus> {
+    let node = node.filter(|node| is_same_node(node, before));
+    let fallback = if is_pending(before) {
+        Some(current(node))
+    } else {
+        before.fallback.clone()
+    };
+    let has_just_returned = is_down(before) && node.is_some_and(|node| readiness(node).is_ok());
+    if fallback == before.fallback && !has_just_returned {
+        return None;
+    }
+    let mut entry = NodeStatus {
+        fallback,
+        ..before.clone()
+    };
+    entry.internal.has_returned |= has_just_returned;
+    entry.message = Some(describe(name, &entry, node));
+    Some(entry)
+}
+
+fn describe(name: &str, entry: &NodeStatus, node: Option<&Node>) -> String {
+    let FailedNode { state, next_step } = FailedNode::assess(entry, None);
+    let state = match (state, &entry.fallback) {
+        (FailedState::OnUnknownImage, _) if is_pending(entry) => {
+            "It has come back since, with either image. From the new one, it falls back later"
+                .to_owned()
+        }
+        (FailedState::OnUnknownImage, _) => "It has come back since, with either image".to_owned(),
+        (_, Some(fallback)) => fallback.describe(name),
+        (_, None) => String::new(),
+    };
+    let cordon = if node.is_some_and(is_cordoned) {
+        "The node is cordoned"
+    } else {
+        ""
+    };
+    let failure = entry.internal.failure.as_deref().unwrap_or_default();
+    let next_step = next_step.describe(name).unwrap_or_default();
+    one_line(
+        &sentences([failure, cordon, &state, &next_step]),
+        MAX_MESSAGE_BYTES,
+    )
 }
 
 /// Returns the state of a fallback that was pending. `node` is `None` if the Node is gone.

@@ -747,6 +747,8 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
                     watched_until: entry.internal.watched_until.take(),
                     verified_boot_id: entry.internal.verified_boot_id.take(),
                     recheck: entry.internal.recheck,
+                    pod_lacks_image: entry.internal.pod_lacks_image,
+                    has_returned: entry.internal.has_returned,
                     node_uid: entry.internal.node_uid.take(),
                     ..InternalStatus::default()
                 },

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use api_types::Purpose;
 use api_types::agent::StepResult;
 use api_types::nodeop::{NodeOp, NodeState, NodeStatus, RebootStatus};
+use api_types::rollback::CHECK_PERSISTENT_FILES;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
 use super::counts::{Evidence, MAX_FAILED_UPGRADED_NODES, MissingReplicas};
 use super::record::RecordedWorkloads;
+use super::unready::UnreadyPod;
 use crate::annotations::claims::{self, claimed_by};
 use crate::annotations::marks;
 use crate::objects::role_of;
@@ -51,15 +53,17 @@ pub(crate) struct Suspect {
     cause: String,
     /// What to check about the unready Pod.
     about_pod: String,
+    pod_lacks_image: bool,
 }
 
 /// Returns the failure of a node whose own workloads are not back after its reboot.
 pub(super) fn failure(
     node_op: &NodeOp,
     name: &str,
-    entry: &NodeStatus,
+    entry: &mut NodeStatus,
     evidence: &[Evidence<'_>],
 ) -> StepOutcome {
+    entry.internal.pod_lacks_image = only_images_are_missing(evidence);
     let reason = if evidence
         .iter()
         .any(|(missing, _)| missing.workload.is_daemon_set())
@@ -97,6 +101,7 @@ pub(super) fn suspects(
             workloads: record.only(evidence.iter().map(|(missing, _)| &missing.workload)),
             cause: cause(node_op, &evidence),
             about_pod: about_pod(&evidence),
+            pod_lacks_image: only_images_are_missing(&evidence),
         })
         .collect()
 }
@@ -113,6 +118,7 @@ pub(crate) async fn fail_suspects(
         workloads,
         cause,
         about_pod,
+        pod_lacks_image,
     } in suspects
     {
         if failed.len() >= MAX_FAILED_UPGRADED_NODES {
@@ -136,6 +142,7 @@ pub(crate) async fn fail_suspects(
             entry.internal.failure = Some(entry::failure(&cause));
         }
         entry.state = Some(NodeState::Unverified);
+        entry.internal.pod_lacks_image = pod_lacks_image;
         entry.internal.watched_until = None;
         entry.internal.node_uid = node.uid();
         entry.role.get_or_insert(role_of(&node));
@@ -189,6 +196,12 @@ fn cause(node_op: &NodeOp, evidence: &[Evidence<'_>]) -> String {
     format!("Not Ready within {timeout} s: {workloads}")
 }
 
+fn only_images_are_missing(evidence: &[Evidence<'_>]) -> bool {
+    evidence
+        .iter()
+        .all(|(_, pod)| pod.is_some_and(UnreadyPod::lacks_image))
+}
+
 fn about_pod(evidence: &[Evidence<'_>]) -> String {
     match evidence.iter().find_map(|(_, pod)| *pod) {
         Some(pod) => pod.next_step(),
@@ -200,7 +213,9 @@ fn next_step(node_op: &NodeOp, name: &str, entry: &NodeStatus, about_pod: String
     // Suggest a rollback only if this operation has rebooted the node. On a node that already had
     // the image, a rollback would boot a passive image of unknown age.
     let has_written = entry.reboot_status == Some(RebootStatus::Completed);
-    if node_op.purpose() != Purpose::Install {
+    if node_op.purpose().is_rollback() && !entry.internal.pod_lacks_image {
+        format!("{about_pod} {CHECK_PERSISTENT_FILES}")
+    } else if node_op.purpose() != Purpose::Install {
         about_pod
     } else if has_written {
         format!(

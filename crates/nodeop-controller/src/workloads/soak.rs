@@ -184,6 +184,10 @@ async fn act(
         WorkloadAction::FailUpgradedNodes => {
             fail_others(not_back(entry, "The nodes with these Pods have failed."))
         }
+        // The Pods may be on a node that the failed upgrade has rebooted.
+        WorkloadAction::Warn if pass.node_op.purpose().is_rollback() => {
+            StepVerdict::Own(not_back(entry, "Check their Pods."))
+        }
         WorkloadAction::Warn => {
             let explanation = "Nothing points to a rebooted node as the cause. Check their Pods.";
             StepVerdict::Own(not_back(entry, explanation))

@@ -132,6 +132,11 @@ impl UnreadyPod {
         }
     }
 
+    /// Returns `true` if the image of a container cannot be pulled.
+    pub(super) fn lacks_image(&self) -> bool {
+        matches!(self.cause, Cause::NoImage(_))
+    }
+
     /// Returns the next step that fits the cause.
     pub(super) fn next_step(&self) -> String {
         let Self {

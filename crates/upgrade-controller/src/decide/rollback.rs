@@ -53,7 +53,7 @@ pub(super) fn follow(
         .status
         .as_ref()
         .is_some_and(|stored| stored.rollback.is_some());
-    let status = status::with_rollback(status, upgrade, rollback, node_op, now);
+    let status = status::with_rollback(status, upgrade, &rollback, node_op, now);
     match (action, observed.rejection) {
         (None, _) => Plan::report(status),
         (Some(_), _) if !is_recorded => Plan::update(status, Then::DecideAgain),
@@ -207,7 +207,7 @@ pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
     let is_saved = stored.rollback.as_ref() == Some(&rollback);
     let status = NodeOpUpgradeStatus {
         phase: Some(UpgradePhase::Running),
-        ..status::with_rollback(stored, upgrade, rollback, Some(node_op), now)
+        ..status::with_rollback(stored, upgrade, &rollback, Some(node_op), now)
     };
     let may_finish =
         upgrade.spec.rollback_on_failure && Change::classify(upgrade) == Change::NewImage;
@@ -269,21 +269,28 @@ fn mirror(rollback: &mut FollowUpStatus, node_op: &NodeOp) {
 }
 
 fn to_rollback_node(entry: &NodeStatus) -> NodeStatus {
-    match (entry.phase, entry.reason) {
-        (NodePhase::Failed, Some(NodeReason::Replaced)) => NodeStatus {
+    if entry.phase == NodePhase::Failed && entry.reason == Some(NodeReason::Replaced) {
+        return NodeStatus {
             last_updated: entry.last_updated.clone(),
             ..skipped(STOPPED)
-        },
-        (NodePhase::Completed, Some(NodeReason::Skipped)) => FollowUpStatus::entry(entry),
-        // The drain may have moved a broken Pod to a node that has succeeded, and keeps the image.
-        (NodePhase::Completed, _) => NodeStatus {
-            message: entry
-                .warnings
-                .iter()
-                .find(|warning| warning.reason == NodeReason::WorkloadsNotReady)
-                .map(|warning| warning.message.clone()),
-            ..FollowUpStatus::entry(entry)
-        },
-        _ => FollowUpStatus::entry(entry),
+        };
+    }
+    // The drain may have moved a broken Pod to a node that has succeeded, and keeps the image.
+    let message = if entry.has_succeeded() {
+        entry
+            .warnings
+            .iter()
+            .find(|warning| warning.reason == NodeReason::WorkloadsNotReady)
+            .map(|warning| warning.message.clone())
+    } else {
+        entry.message.clone()
+    };
+    NodeStatus {
+        message,
+        state: entry.state,
+        reboot_status: entry.reboot_status,
+        report: entry.report.clone(),
+        cordon: entry.cordon,
+        ..FollowUpStatus::entry(entry)
     }
 }

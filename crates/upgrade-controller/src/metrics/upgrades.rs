@@ -144,6 +144,7 @@ fn rollback_state(
         FailedState::Unchanged
         | FailedState::NotBooted
         | FailedState::Down
+        | FailedState::OnUnknownImage
         | FailedState::OnFailedImage => rollback.and(Some("NotRolledBack")),
     }
 }

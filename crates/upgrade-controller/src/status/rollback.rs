@@ -22,6 +22,7 @@ use super::{MAX_CONDITION_MESSAGE_BYTES, set};
 
 /// Maximum number of names in a list of nodes. The others are counted.
 const MAX_NAMES: usize = 3;
+const MAX_NAMES_IN_COMMAND: usize = 10;
 
 /// Returns `true` if the node has failed, and runs the image or has fallen back from it. A node
 /// that has not rebooted still runs its previous image, and nothing can run on one that is down.
@@ -64,7 +65,7 @@ fn describe_fallback(name: &str, entry: &NodeStatus) -> String {
 }
 
 /// Copies the fallbacks of failed nodes and their messages from the NodeOp, which follows them
-/// after it has finished. Returns `true` if a fallback has changed.
+/// after it has finished. Returns `true` if a fallback has changed, or a node has come back.
 pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeOp) -> bool {
     let Some(reported) = &node_op.status else {
         return false;
@@ -74,9 +75,11 @@ pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeO
         let Some(entry) = status.node_statuses.get_mut(name) else {
             continue;
         };
-        if entry.fallback.is_none() || entry.fallback == current.fallback {
+        let has_new_fallback = entry.fallback.is_some() && entry.fallback != current.fallback;
+        if !has_new_fallback && entry.internal.has_returned == current.internal.has_returned {
             continue;
         }
+        entry.internal.has_returned = current.internal.has_returned;
         entry.fallback.clone_from(&current.fallback);
         entry.message.clone_from(&current.message);
         status.message.clone_from(&reported.message);
@@ -97,7 +100,7 @@ pub(crate) fn copy_message_to_conditions(status: &mut NodeOpUpgradeStatus) {
 pub(crate) fn with_rollback(
     mut status: NodeOpUpgradeStatus,
     upgrade: &NodeOpUpgrade,
-    rollback: FollowUpStatus,
+    rollback: &FollowUpStatus,
     node_op: Option<&NodeOp>,
     now: Timestamp,
 ) -> NodeOpUpgradeStatus {
@@ -106,15 +109,19 @@ pub(crate) fn with_rollback(
             describe_node(name, entry, node);
         }
     }
-    let rolled_back: Vec<&String> = rollback.succeeded().collect();
+    status.rollback = Some(rollback.clone());
+    let rolled_back: Vec<&String> = rollback
+        .nodes
+        .keys()
+        .filter(|name| status.is_rolled_back(name))
+        .collect();
     status.rolled_back = (!rolled_back.is_empty()).then(|| names(&rolled_back));
     let cause = cause(&status);
     let mut status = if rollback.is_finished() {
-        finished(status, upgrade, &rollback, &cause, now)
+        finished(status, upgrade, rollback, &cause, now)
     } else {
-        in_progress(status, upgrade, &rollback, node_op, &cause, now)
+        in_progress(status, upgrade, rollback, node_op, &cause, now)
     };
-    status.rollback = Some(rollback);
     let attempt = status.history.first();
     let rolled_back = attempt.map(|attempt| rolled_back_among(&status, &attempt.failed_nodes));
     if let Some((attempt, rolled_back)) = status.history.first_mut().zip(rolled_back) {
@@ -145,7 +152,7 @@ fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &NodeStatus) {
         FailedState::RolledBack => {
             entry
                 .cordon
-                .take_if(|owner| *owner != CordonOwner::Administrator);
+                .take_if(|owner| *owner != CordonOwner::Administrator && rollback.cordon.is_none());
             let outcome = if entry.has_fallen_back() {
                 "The node's fallback is verified and permanent."
             } else {
@@ -154,7 +161,8 @@ fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &NodeStatus) {
             let cordon = entry.cordon.map_or("", |_| " It keeps its earlier cordon.");
             let damage = remaining_damage(rollback).unwrap_or_default();
             format!(
-                "{outcome}{cordon}{damage}{}",
+                "{outcome}{}{cordon}{damage}{}",
+                describe_version(rollback),
                 describe_next_step(name, node)
             )
         }
@@ -164,6 +172,38 @@ fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &NodeStatus) {
         _ => format!("The node was not rolled back. {why}{fallback}"),
     };
     entry.message = Some(format!("{}. {state}", failure(entry)));
+}
+
+/// Returns a space and the version that a rollback has verified. The previous image may be an older
+/// release that has failed on other nodes.
+fn describe_version(rollback: &NodeStatus) -> String {
+    rollback
+        .report
+        .as_deref()
+        .and_then(|report| report.split_once(' '))
+        .map(|(_, version)| format!(" It runs {version}."))
+        .unwrap_or_default()
+}
+
+/// Returns a space and the sentences about the nodes that have succeeded, or nothing if none has.
+fn describe_upgraded_nodes(status: &NodeOpUpgradeStatus) -> String {
+    let nodes: Vec<&str> = status
+        .node_statuses
+        .iter()
+        .filter(|(_, entry)| entry.has_succeeded())
+        .map(|(name, _)| name.as_str())
+        .collect();
+    let (named, others) = nodes.split_at(nodes.len().min(MAX_NAMES_IN_COMMAND));
+    let command = format!("`kubectl kairos rollback {}`", named.join(" "));
+    match (named, others.len()) {
+        ([], _) => String::new(),
+        ([node], _) => format!(" The node {node} keeps the image. To roll it back, run {command}."),
+        (_, 0) => format!(" Other nodes keep the image. To roll them back, run {command}."),
+        (_, more) => format!(
+            " Other nodes keep the image. To roll them back, run {command}, and likewise for the \
+             other {more} that have completed."
+        ),
+    }
 }
 
 /// Returns a space and the sentences about the workloads that a rollback has not brought back.
@@ -281,28 +321,37 @@ fn finished(
         rollback
             .nodes
             .iter()
-            .find(|(_, node)| node.phase == phase && !node.has_succeeded())
+            .find(|(name, node)| node.phase == phase && !status.is_rolled_back(name))
     };
     let problem = problem(NodePhase::Failed).or(problem(NodePhase::Completed));
-    let (reason, rest) = match problem {
-        None => {
-            let damage = rollback.nodes.values().find_map(remaining_damage);
-            (Reason::RolledBack, damage.unwrap_or_default())
-        }
-        Some((name, node)) => {
-            let what = match node.phase {
-                NodePhase::Failed => format!("The rollback of {name} has failed too."),
-                _ => format!("The node {name} was not rolled back."),
-            };
-            let fallback = status
-                .node_statuses
-                .get(name)
-                .map(|entry| describe_fallback(name, entry))
-                .unwrap_or_default();
-            let why = node.message.as_deref().unwrap_or_default();
-            (Reason::RollbackFailed, format!(" {what} {why}{fallback}"))
-        }
+    let damage = rollback
+        .nodes
+        .iter()
+        .filter(|(name, _)| status.is_rolled_back(name))
+        .find_map(|(_, node)| remaining_damage(node))
+        .map(|damage| damage + &describe_upgraded_nodes(&status));
+    let not_rolled_back = problem.map(|(name, node)| {
+        let what = match node.phase {
+            // The advice of its NodeOp, such as to raise a timeout, starts no second rollback.
+            NodePhase::Failed => {
+                format!("The rollback of {name} has failed too, and is not repeated.")
+            }
+            _ => format!("The node {name} was not rolled back."),
+        };
+        let fallback = status
+            .node_statuses
+            .get(name)
+            .map(|entry| describe_fallback(name, entry))
+            .unwrap_or_default();
+        let why = node.message.as_deref().unwrap_or_default();
+        format!(" {what} {why}{fallback}")
+    });
+    let reason = if damage.is_none() && problem.is_none() {
+        Reason::RolledBack
+    } else {
+        Reason::RollbackFailed
     };
+    let rest: String = damage.into_iter().chain(not_rolled_back).collect();
     let next_step = problem
         .or(rollback.nodes.first_key_value())
         .and_then(|(name, node)| {

@@ -61,16 +61,16 @@ tests:
     exp_alerts: &rollback-failed
     - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: failed}
       exp_annotations:
-        summary: A failed node was not rolled back
+        summary: A rollback has not undone a failed upgrade
         description: >-
-          The upgrade default/failed of site has failed, and its rollback was skipped, was rejected or has failed too.
+          The upgrade default/failed of site has failed, and its rollback was skipped, was rejected or has not helped.
           Its status has both causes.
         runbook_url: docs/troubleshooting.md#kairosrollbackfailed
     - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: rejected}
       exp_annotations:
-        summary: A failed node was not rolled back
+        summary: A rollback has not undone a failed upgrade
         description: >-
-          The upgrade default/rejected of site has failed, and its rollback was skipped, was rejected or has failed too.
+          The upgrade default/rejected of site has failed, and its rollback was skipped, was rejected or has not helped.
           Its status has both causes.
         runbook_url: docs/troubleshooting.md#kairosrollbackfailed
   - {eval_time: 29m, alertname: KairosRollbackFailed, exp_alerts: *rollback-failed}

@@ -7,6 +7,7 @@ use api_types::agent::StepResult;
 use api_types::nodeop::{
     CordonOwner, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
 };
+use api_types::rollback::CHECK_PERSISTENT_FILES;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -226,6 +227,9 @@ fn describe(
                 result.to_string(),
                 Some(one_line(&next_step, MAX_NEXT_STEP_BYTES)),
             ),
+            (None, Some((_, NodeReason::VerifyFailed))) if purpose.is_rollback() => {
+                (cause, Some(CHECK_PERSISTENT_FILES.to_owned()))
+            }
             (None, Some((state, reason))) => (cause, next_step(state, reason).map(str::to_owned)),
             (None, None) if entry.cordon == Some(CordonOwner::EarlierOperation) => (
                 cause,

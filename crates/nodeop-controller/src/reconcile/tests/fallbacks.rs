@@ -1,6 +1,9 @@
 //! G12: what becomes of a node after it has failed in an upgrade.
 
+use api_types::agent::Step;
 use api_types::names::ANNOTATION_PENDING_VERIFICATION;
+use api_types::nodeop::should_retry;
+use api_types::rollback::RollbackScope;
 
 use super::*;
 
@@ -115,4 +118,54 @@ async fn missing_watchdog_is_explained() {
         let cause = message.split(" The node has no rollback watchdog: ").nth(1);
         assert_eq!(cause, expected, "{message}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_node_is_no_longer_called_down() {
+    for (report, has_watchdog) in [("WatchdogArmed 1800s", true), ("NoSystemd", false)] {
+        let mut world = down(report).await;
+        assert!(message(&world, "a").contains("is down"));
+        world.boot("a", "late");
+        world.set_ready("a", true);
+        let passive = json!({"metadata": {"labels": {"kairos.io/boot-state": "passive"}}});
+        world.patch(&node_path("a"), passive);
+        world.sweep_for(20).await;
+        settle(&mut world).await;
+        for message in [message(&world, "a"), world.status().message.unwrap()] {
+            assert!(message.contains("`kubectl kairos rollback a`"), "{message}");
+            assert!(
+                !message.contains("is down") && !message.contains("retry"),
+                "{message}"
+            );
+        }
+        assert_eq!(fallback_and_cordon(&world), (has_watchdog, true));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pull_failure_of_pod_keeps_retry_after_rollback() {
+    let crash = json!({"waiting": {"reason": "CrashLoopBackOff"}});
+    for (state, expected) in [(pull_fails(), true), (crash, false)] {
+        let mut world = second_node_is_next();
+        deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
+        settle(&mut world).await;
+        add_unready_pod(&world, "ReplicaSet", "web-1", "a");
+        set_state(&world, "/pods/web-1", "Pending", &state);
+        run_for(&mut world, 700).await;
+        assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "web-1");
+        let rollback = parse(&json!({"a": {"phase": "Completed"}}));
+        let nodes = world.status().node_statuses;
+        assert_eq!(should_retry(&nodes, Some(&rollback)), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollback_that_has_not_helped_names_persistent_files() {
+    let command = RollbackScope::AnyImage.command(Step::Apply);
+    let mut world = draining_upgrade(&["a"], &json!({"command": command}));
+    deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
+    world.reach("a", NodeStep::Verifying).await;
+    add_unready_pod(&world, "ReplicaSet", "web-0", "a");
+    wait_out_workload_timeout(&mut world).await;
+    assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "/etc/systemd");
 }

@@ -132,7 +132,10 @@ fn workload_that_stays_short_is_named() {
         COMPLETED,
         &format!("b: {{phase: Completed, warnings: [{warning}]}}"),
     );
-    let expected = "b. The damage is not over. Deployment web has no Ready Pod. Set spec.image";
+    let expected = "b. The damage is not over. Deployment web has no Ready Pod. The node a keeps \
+        the image. To roll it back, run `kubectl kairos rollback a`. Set spec.image";
+    assert_eq!(fixture.state(), ["RollbackFailed", "Stalled"]);
+    assert!(fixture.status().is_rolled_back("b"));
     assert!(
         fixture.message().contains(expected),
         "{}",
@@ -423,4 +426,56 @@ fn conditions_explain_held_edit_after_fallback() {
     for part in ["waits for a retry", "Fallback Completed"] {
         assert!(ready.message.contains(part), "{}", ready.message);
     }
+}
+
+#[test]
+fn rollback_that_has_rebooted_is_not_advised_again() {
+    for (entry, is_rolled_back) in [
+        ("reason: WorkloadsNotReady, state: Unverified", true),
+        ("reason: VerifyFailed, state: Unverified", false),
+        ("reason: RebootTimedOut, state: Down", false),
+    ] {
+        let mut fixture = started(SPEC);
+        fixture.report_rollback(
+            FAILED,
+            &format!("b: {{phase: Failed, {entry}, message: WHY.}}"),
+        );
+        assert_eq!(fixture.state(), ["RollbackFailed", "Stalled"]);
+        assert_eq!(fixture.status().is_rolled_back("b"), is_rolled_back);
+        let message = fixture.message();
+        assert!(
+            message.contains("WHY.") && !message.contains("kairos rollback b"),
+            "{message}"
+        );
+    }
+}
+
+#[test]
+fn pull_failure_keeps_its_advice() {
+    let nodes = B_FAILED.replace("internal: {", "internal: {podLacksImage: true, ");
+    let mut fixture = failed(SPEC, &nodes);
+    fixture.reconcile();
+    fixture.report_rollback(COMPLETED, "b: {phase: Completed, report: RolledBack v1}");
+    let advice = "Check the Pod's image and its registry, and retry.";
+    assert!(fixture.message().contains(advice), "{}", fixture.message());
+    let message = fixture.status().node_statuses["b"]
+        .message
+        .as_ref()
+        .unwrap();
+    assert!(
+        message.contains(&format!("It runs v1. {advice}")),
+        "{message}"
+    );
+}
+
+#[test]
+fn late_node_changes_message_and_starts_no_rollback() {
+    let down = "b: {phase: Failed, reason: RebootTimedOut, state: Down";
+    let mut fixture = failed(SPEC, &format!("{down}, message: It is down.}}"));
+    fixture.reconcile();
+    let returned = format!("{down}, message: It is back., internal: {{hasReturned: true}}}}");
+    fixture.report(FAILED, &returned);
+    assert_eq!(fixture.reconcile(), "");
+    let entry = &fixture.status().node_statuses["b"];
+    assert_eq!(entry.message.as_deref(), Some("It is back."));
 }
