@@ -80,12 +80,23 @@ fn begin(observed: &Observed<'_>, status: &NodeOpUpgradeStatus) -> Option<Follow
     if !spec.rollback_on_failure || !has_failed || is_obsolete {
         return None;
     }
+    let is_reverted = status
+        .accepted
+        .as_ref()
+        .is_some_and(|accepted| accepted.is_reverted);
+    let first_state = |entry: &NodeStatus| {
+        if is_reverted && entry.has_failed_for_workloads() {
+            skipped(REVERTED)
+        } else {
+            NodeStatus::default()
+        }
+    };
     let rollback = FollowUpStatus {
         nodes: status
             .node_statuses
             .iter()
             .filter(|(_, entry)| may_have_booted_image(entry))
-            .map(|(name, _)| (name.clone(), NodeStatus::default()))
+            .map(|(name, entry)| (name.clone(), first_state(entry)))
             .collect(),
         ..FollowUpStatus::default()
     };
@@ -121,7 +132,12 @@ fn create(observed: &Observed<'_>, rollback: &mut FollowUpStatus) -> Option<Acti
                 .to_owned(),
         ),
         Some(agent_image) => {
-            let nodes = rollback.nodes.keys().cloned().collect();
+            let nodes = rollback
+                .nodes
+                .iter()
+                .filter(|(_, node)| !node.phase.is_terminal())
+                .map(|(name, _)| name.clone())
+                .collect();
             let node_op = rollback_node_op(upgrade, nodes, agent_image);
             return Some(Action::Create(Box::new(node_op)));
         }
@@ -132,6 +148,9 @@ fn create(observed: &Observed<'_>, rollback: &mut FollowUpStatus) -> Option<Acti
 
 /// Why a node is skipped after the user has withdrawn the request.
 const STOPPED: &str = "An edit or a retry has stopped the rollback.";
+/// Why a verified node is skipped after an edit has returned to an image that had completed.
+const REVERTED: &str = "A rollback would restore the image that you have reverted. Retry once the \
+    workloads are Ready.";
 
 fn skipped(why: &str) -> NodeStatus {
     NodeStatus {
@@ -251,7 +270,7 @@ fn mirror(rollback: &mut FollowUpStatus, node_op: &NodeOp) {
     for (name, node) in &mut rollback.nodes {
         if let Some(entry) = reported.node_statuses.get(name) {
             *node = to_rollback_node(entry);
-        } else if !is_finished(node_op) {
+        } else if !is_finished(node_op) && !node.phase.is_terminal() {
             // A node without a slot loses its status entry during a pause, for example.
             *node = NodeStatus::default();
         }

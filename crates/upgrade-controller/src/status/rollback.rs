@@ -255,7 +255,12 @@ fn in_progress(
     status.phase = Some(UpgradePhase::Running);
     status.completion_time = None;
     status.current = reported.current;
-    let nodes: Vec<&String> = rollback.nodes.keys().collect();
+    let nodes: Vec<&String> = rollback
+        .nodes
+        .iter()
+        .filter(|(_, node)| node.reason != Some(NodeReason::Skipped))
+        .map(|(name, _)| name)
+        .collect();
     let detail = reported.message.map(|message| format!(" {message}"));
     let message = format!(
         "{cause} Rolling back {}.{}",

@@ -479,3 +479,43 @@ fn late_node_changes_message_and_starts_no_rollback() {
     let entry = &fixture.status().node_statuses["b"];
     assert_eq!(entry.message.as_deref(), Some("It is back."));
 }
+
+/// Returns an upgrade that has completed with `i` and with `bad`, and fails on its return to `i`.
+fn failed_revert(nodes: &str) -> Fixture {
+    let mut fixture = intent::finished(SPEC, COMPLETED, "a: {phase: Completed}");
+    for (spec, end, nodes) in [
+        ("image: bad", COMPLETED, "a: {phase: Completed}"),
+        (SPEC, FAILED, nodes),
+    ] {
+        fixture.reconcile();
+        fixture.edit(spec);
+        fixture.reconcile();
+        fixture.report(end, nodes);
+    }
+    let node_op = fixture.node_op.as_mut().unwrap();
+    node_op.spec.advanced.agent_image = Some("agent:1".to_owned());
+    fixture
+}
+
+#[test]
+fn revert_is_not_undone_for_workloads() {
+    let mut fixture = failed_revert(B_FAILED);
+    assert_eq!(fixture.reconcile(), "");
+    assert_eq!(fixture.state(), ["RollbackFailed", "Stalled"]);
+    assert!(
+        fixture
+            .message()
+            .contains("the image that you have reverted")
+    );
+}
+
+#[test]
+fn revert_is_undone_on_unverified_node() {
+    let unverified = "c: {phase: Failed, reason: VerifyFailed, state: Unverified}";
+    let mut fixture = failed_revert(&format!("{B_FAILED}, {unverified}"));
+    assert_eq!(fixture.reconcile(), "create rollback");
+    assert_eq!(fixture.rollback_spec().include_nodes, ["c"]);
+    fixture.report_rollback(RUNNING, "c: {phase: Running}");
+    assert_eq!(fixture.rollback_reason("b"), Some(NodeReason::Skipped));
+    assert!(fixture.message().contains("Rolling back c."));
+}
