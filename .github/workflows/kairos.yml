@@ -39,6 +39,7 @@ jobs:
         - {test: vm_upgrade, firmware: bios, kubernetes: k3s}
         - {test: vm_upgrade, firmware: uefi, kubernetes: k3s}
         - {test: vm_watchdog, firmware: bios, kubernetes: k3s}
+        - {test: vm_rollback, firmware: bios, kubernetes: kubelet}
         - {test: vm_trusted_boot, firmware: uefi, kubernetes: kubelet}
     runs-on: ubuntu-24.04
     timeout-minutes: 120

@@ -33,7 +33,8 @@ use crate::world::has_finished;
 use crate::{chart, objects, progress, wait};
 use page::Workstation;
 pub use versions::{
-    DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST, NEXT, NODE, STARTS_NO_POD, image,
+    BREAKS_APPLICATION, DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST, NEXT, NODE,
+    PERSISTENT_FILE, STARTS_NO_POD, image,
 };
 
 /// Timeout for one upgrade. Without hardware virtualization, it takes 20 minutes on a busy machine,
@@ -228,6 +229,10 @@ impl Fixture {
                 spec["fallbackAfterSeconds"] = seconds.into();
             }
             spec["upgradeRecovery"] = upgrade.with_recovery.into();
+            if upgrade.on_failure == OnFailure::RollBack {
+                spec["rollbackOnFailure"] = true.into();
+                spec["workloadTimeoutSeconds"] = 180.into();
+            }
             let object = json!({"metadata": {"name": name}, "spec": spec});
             objects::create(&self.upgrades(), object).await;
         }
@@ -327,6 +332,18 @@ pub struct Upgrade {
     pub with_recovery: bool,
     /// The machine has no network card from the reboot on.
     pub loses_network: bool,
+    /// The field `rollbackOnFailure`.
+    pub on_failure: OnFailure,
+}
+
+/// What the operator does with the machine if the upgrade fails there.
+#[derive(Default, PartialEq, Eq)]
+pub enum OnFailure {
+    /// Nothing.
+    #[default]
+    Stop,
+    /// It rolls the machine back, and waits only three minutes for workloads.
+    RollBack,
 }
 
 impl Upgrade {
@@ -409,6 +426,15 @@ fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
     put(STARTS_NO_POD, &|layer| {
         let setting = b"user.max_ipc_namespaces = 0\n";
         layer.file("usr/lib/sysctl.d/99-no-pod.conf", 0o644, setting)
+    })?;
+    put(BREAKS_APPLICATION, &|layer| {
+        layer
+            .file(
+                "usr/lib/sysctl.d/99-memory.conf",
+                0o644,
+                b"vm.swappiness = 99\n",
+            )?
+            .file(PERSISTENT_FILE, 0o644, b"blacklist floppy\n")
     })?;
     let node_binary = match system.distribution().release() {
         None => "usr/bin/kubelet".to_owned(),

@@ -38,6 +38,7 @@ mod node_release;
 mod node_single;
 mod node_upgrade;
 mod observe_controllers;
+mod vm_rollback;
 mod vm_trusted_boot;
 mod vm_upgrade;
 mod vm_watchdog;

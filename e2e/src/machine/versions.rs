@@ -16,6 +16,11 @@ pub const DOES_NOT_JOIN: &str = "v3.9.0";
 pub const LATEST: &str = "v3.10.0";
 /// A version that joins the cluster, but on which no Pod starts.
 pub const STARTS_NO_POD: &str = "v3.11.0";
+/// A version that has a kernel setting which an application rejects. It also adds
+/// [`PERSISTENT_FILE`].
+pub const BREAKS_APPLICATION: &str = "v3.12.0";
+/// A file in one of the directories that Kairos copies to the persistent partition.
+pub const PERSISTENT_FILE: &str = "etc/modprobe.d/of-bad-image.conf";
 
 /// Returns the image name for a version.
 pub fn image(version: &str) -> String {
