@@ -306,9 +306,25 @@ subjects: [{{kind: ServiceAccount, name: copier, namespace: {}}}]
     let printed = kubectl(split_args(&select)).await.unwrap();
     let pod = printed.trim().trim_start_matches("pod/");
     let target = format!("{pod}:/usr/share/nginx/html/copied.txt");
-    kubectl(vec!["cp".into(), file.display().to_string(), target])
-        .await
-        .unwrap();
+    let copy = || {
+        kubectl(vec![
+            "cp".into(),
+            file.display().to_string(),
+            target.clone(),
+        ])
+    };
+    // kubectl gives its first command in the Pod a fixed 30 seconds (kubernetes#131097), which the
+    // server can miss while the builds of other tests take the node's CPU and disk.
+    let mut copied = copy().await;
+    for _ in 0..10 {
+        if copied
+            .as_ref()
+            .is_err_and(|error| error.contains("context deadline exceeded"))
+        {
+            copied = copy().await;
+        }
+    }
+    copied.unwrap();
     assert_eq!(server.get("copied.txt").await.unwrap(), b"copied");
     let rejected = kubectl(split_args("get secrets")).await.unwrap_err();
     assert!(rejected.contains("forbidden"), "{rejected}");
