@@ -604,8 +604,7 @@ spec:
            type: object
          type: object
         stopOnFailure:
-         default: false
-         description: Do not start any more nodes once a node has failed. Nodes in progress run to completion, unless they are still waiting for their cordon. Workers that were never Ready do not count as failures. Defaults to false.
+         description: Do not start any more nodes once a node has failed. If neither this nor maxFailures is set, an operation that cordons, drains or reboots stops, and any other continues. Nodes in progress run to completion, unless they are still waiting for their cordon. Workers that were never Ready do not count as failures.
          type: boolean
         ttlSecondsAfterFinished:
          default: 86400
@@ -779,7 +778,7 @@ spec:
        x-kubernetes-validations:
         - 
          message: "stopOnFailure and maxFailures exclude each other; remove stopOnFailure, which means the same as maxFailures: 0"
-         rule: "!(self.stopOnFailure && has(self.maxFailures))"
+         rule: "!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))"
         - 
          message: volumeMounts names a volume that is not in volumes; add it there, or correct the name
          rule: "!has(self.volumeMounts) || self.volumeMounts.all(mount, has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))"

@@ -194,11 +194,12 @@ pub struct NodeOpSpec {
     #[schemars(schema_with = "crate::concurrency::schema")]
     pub concurrency: Option<Concurrency>,
 
-    /// Do not start any more nodes once a node has failed. Nodes in progress run to completion,
-    /// unless they are still waiting for their cordon. Workers that were never Ready do not count
-    /// as failures.
-    #[serde(default)]
-    pub stop_on_failure: bool,
+    /// Do not start any more nodes once a node has failed. If neither this nor maxFailures is set,
+    /// an operation that cordons, drains or reboots stops, and any other continues. Nodes in
+    /// progress run to completion, unless they are still waiting for their cordon. Workers that
+    /// were never Ready do not count as failures.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_on_failure: Option<bool>,
 
     /// A command that runs on each node before anything is changed, and determines whether the node
     /// needs the operation.
@@ -339,6 +340,12 @@ impl NodeOpSpec {
         }
     }
 
+    /// Returns `true` if no further node starts after the first failure.
+    pub fn stops_on_failure(&self) -> bool {
+        self.stop_on_failure
+            .unwrap_or_else(|| self.disrupts() && self.rollout.max_failures.is_none())
+    }
+
     /// Returns `true` if Pods are evicted.
     pub fn drains(&self) -> bool {
         self.drain_options
@@ -366,7 +373,7 @@ impl Default for NodeOpSpec {
             reboot_on_success: false,
             backoff_limit: default_backoff_limit(),
             concurrency: None,
-            stop_on_failure: false,
+            stop_on_failure: None,
             preflight: None,
             verify: None,
             reboot_timeout_seconds: default_reboot_timeout_seconds(),

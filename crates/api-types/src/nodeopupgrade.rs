@@ -9,7 +9,7 @@ use crate::agent::{OverridableCheck, UpgradeStage};
 use crate::names::LABEL_NODEOPUPGRADE;
 use crate::nodeop::default_reboot_timeout_seconds;
 use crate::resources::PodResources;
-use crate::rollout::Rollout;
+use crate::rollout::{FAILURE_MESSAGE, FAILURE_RULE, Rollout};
 
 mod drain;
 mod follow_up;
@@ -110,9 +110,7 @@ pub use version::target_version;
          out to upgrade the active system"
     )
 )]
-#[x_kube(validation = Rule::new(
-    "!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))"
-).message(crate::rollout::FAILURE_MESSAGE))]
+#[x_kube(validation = Rule::new(FAILURE_RULE).message(FAILURE_MESSAGE))]
 #[x_kube(validation = Rule::new(
     "!self.rollbackOnFailure || \
      !has(self.maxFailures) && (!has(self.stopOnFailure) || self.stopOnFailure)"

@@ -67,7 +67,7 @@ pub fn spec(nodes: Vec<String>, agent_image: &str, scope: &RollbackScope) -> Nod
         drain_options: Some(DrainOptions::from(&UpgradeDrainOptions::default())),
         reboot_on_success: true,
         concurrency: Some(Concurrency::nodes(1)),
-        stop_on_failure: true,
+        stop_on_failure: Some(true),
         ..NodeOpSpec::default()
     }
 }

@@ -15,7 +15,8 @@ const MAX_DURATION: SignedDuration = SignedDuration::from_hours(20_000);
 const DEFAULT_WORKLOAD_TIMEOUT_SECONDS: i32 = 600;
 
 /// Rejects a spec that sets two failure thresholds.
-pub(crate) const FAILURE_RULE: &str = "!(self.stopOnFailure && has(self.maxFailures))";
+pub(crate) const FAILURE_RULE: &str =
+    "!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))";
 pub(crate) const FAILURE_MESSAGE: &str = "stopOnFailure and maxFailures exclude each other; remove \
     stopOnFailure, which means the same as maxFailures: 0";
 

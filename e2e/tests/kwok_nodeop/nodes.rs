@@ -55,7 +55,7 @@ async fn administrator_cordon_is_kept() {
 async fn deleting_failed_operation_removes_cordons() {
     let world = World::new(cluster().await, "swept").await;
     let nodes = world.nodes(2, &[]).await;
-    let spec = "command: [run]\nimage: fails\nbackoffLimit: 0\ncordon: true";
+    let spec = "command: [run]\nimage: fails\nbackoffLimit: 0\ncordon: true\nstopOnFailure: false";
     world.node_op("op", spec).await;
     world.finished("op").await;
     assert!(is_cordoned(&world.node(&nodes[0]).await));

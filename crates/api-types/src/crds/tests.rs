@@ -250,7 +250,6 @@ fn defaults_match_design() {
         ("/hostMountPath", Value::from("/host")),
         ("/cordon", false.into()),
         ("/backoffLimit", 6.into()),
-        ("/stopOnFailure", false.into()),
         ("/uncordonOnFailure", false.into()),
         ("/rebootOnSuccess", false.into()),
         ("/paused", false.into()),
@@ -288,6 +287,7 @@ fn defaults_match_design() {
     }
     // A stored false was written by a user, or by an earlier version of this schema.
     assert!(upgrade["stopOnFailure"].get("default").is_none());
+    assert!(node_op["stopOnFailure"].get("default").is_none());
     assert_eq!(upgrade["concurrency"]["default"], 1);
     // Its default depends on fallbackAfterSeconds, and the upgrade-controller tests it.
     assert!(upgrade["rebootTimeoutSeconds"].get("default").is_none());

@@ -97,7 +97,8 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
         [line] if line.contains(char::is_whitespace) => vec!["sh", "-c", line],
         args => args.iter().map(String::as_str).collect(),
     };
-    ensure_harmless(arguments, &command)?;
+    let outage = reboot::outage(&command);
+    ensure_harmless(arguments, outage)?;
     if arguments.chroot {
         command.splice(0..0, ["chroot", HOST]);
     }
@@ -110,12 +111,15 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
         "stopOnFailure": arguments.rollout.stop_on_failure,
         "backoffLimit": arguments.retries,
     });
+    if arguments.reboot || outage == Some(Outage::Service) {
+        // After a node has stayed down, the next one would too.
+        spec["stopOnFailure"] = json!(arguments.rollout.stop_on_failure.unwrap_or(true));
+    }
     if arguments.reboot {
         // A NodeOp that cordons or reboots has a concurrency of 1 by default.
         spec["cordon"] = json!(true);
         spec["drainOptions"] = upgrade_drain_options();
         spec["rebootOnSuccess"] = json!(true);
-        spec["stopOnFailure"] = json!(arguments.rollout.stop_on_failure.unwrap_or(true));
     } else {
         spec["nodeReadyTimeoutSeconds"] = json!(READY_SECONDS);
     }
@@ -130,9 +134,9 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
 }
 
 /// Fails if the command would take all nodes out of the cluster at once.
-fn ensure_harmless(arguments: &RunArguments, command: &[&str]) -> anyhow::Result<()> {
+fn ensure_harmless(arguments: &RunArguments, outage: Option<Outage>) -> anyhow::Result<()> {
     let is_paced = arguments.reboot || arguments.rollout.concurrency().is_some();
-    match reboot::outage(command) {
+    match outage {
         Some(Outage::Shutdown) => bail!(
             "this command would shut nodes down without a drain, and they would not come back. \
              Nothing was run. Use `kubectl drain`, and shut each node down on the machine."
@@ -144,7 +148,8 @@ fn ensure_harmless(arguments: &RunArguments, command: &[&str]) -> anyhow::Result
         ),
         Some(Outage::Service) if !is_paced => bail!(
             "this command would stop Kubernetes on all selected nodes at once. Nothing was run. \
-             Set --concurrency, for example to 1."
+             To restart Kubernetes, leave the restart out of the command, and use --reboot, which \
+             drains and reboots one node at a time."
         ),
         Some(Outage::Service) | None => Ok(()),
     }
@@ -334,6 +339,26 @@ mod tests {
             assert!(error.contains("shut nodes down"), "{error}");
             let restart = build(args, &["systemctl restart k3s"]);
             assert_eq!(restart.is_ok(), args != "--chroot", "{args}");
+        }
+    }
+
+    #[test]
+    fn kubernetes_restart_is_referred_to_reboot() {
+        let error = build("--chroot", &["systemctl restart k3s"]).unwrap_err();
+        assert!(error.to_string().contains("use --reboot"), "{error}");
+        assert!(!error.to_string().contains("--concurrency"), "{error}");
+    }
+
+    #[test]
+    fn paced_kubernetes_restart_stops_at_first_failure() {
+        for (args, unit, expected) in [
+            ("--concurrency 1", "k3s", true),
+            ("--concurrency 1 --stop-on-failure=false", "k3s", false),
+            ("--concurrency 1", "chronyd", false),
+        ] {
+            let manifest = build(args, &["systemctl", "restart", unit]).unwrap();
+            let node_op: NodeOp = serde_json::from_value(manifest).unwrap();
+            assert_eq!(node_op.spec.stops_on_failure(), expected, "{args} {unit}");
         }
     }
 

@@ -48,7 +48,7 @@ const MAX_CLOCK_LAG: SignedDuration = SignedDuration::from_hours(24);
 /// Why no further node will ever start.
 #[derive(Clone, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 pub(crate) enum Stop {
-    /// A node failed, and `stopOnFailure` is set.
+    /// A node failed, and `stopOnFailure` is set or applies by default.
     Failure,
     /// More nodes failed than `maxFailures` allows.
     TooManyFailures,
@@ -483,7 +483,7 @@ fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
             _ => failed_workers += usize::from(is_failed_worker(entry)),
         }
     }
-    if spec.stop_on_failure && (has_failed_control_plane || failed_workers > 0) {
+    if spec.stops_on_failure() && (has_failed_control_plane || failed_workers > 0) {
         return Some(Stop::Failure);
     }
     let workers = usize::try_from(scope.workers).unwrap_or_default();
@@ -525,7 +525,7 @@ fn workers<'a>(
     may_start: impl Fn(&String, &Node) -> bool,
 ) -> Workers<'a> {
     let spec = &view.node_op.spec;
-    let has_failure_limit = spec.stop_on_failure || spec.rollout.max_failures.is_some();
+    let has_failure_limit = spec.stops_on_failure() || spec.rollout.max_failures.is_some();
     if !(spec.disrupts() || has_failure_limit || spec.advanced.require_control_plane) {
         return Workers::MayStart;
     }

@@ -261,7 +261,7 @@ fn spec(
         reboot_on_success: active,
         backoff_limit: BACKOFF_LIMIT,
         concurrency: Some(concurrency.clone()),
-        stop_on_failure: stop_on_failure.unwrap_or(rollout.max_failures.is_none()),
+        stop_on_failure: Some(stop_on_failure.unwrap_or(rollout.max_failures.is_none())),
         preflight: Some(PreflightCommand {
             command: options.command(Step::Preflight, &excluded),
             image: None,

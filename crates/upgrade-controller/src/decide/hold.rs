@@ -129,7 +129,7 @@ fn halt(observed: &Observed<'_>, node_op: Option<&NodeOp>) -> Option<Action> {
     let mut spec = updated_spec(observed.upgrade, node_op, desired.spec);
     // Do not use `Action::stop` here. It leaves a node that waits for its reboot cordoned for the
     // next NodeOp, which does not exist until a retry.
-    spec.stop_on_failure = true;
+    spec.stop_on_failure = Some(true);
     spec.rollout.max_failures = None;
     spec.rollout.include_new_nodes = false;
     Action::edit(node_op, &spec)

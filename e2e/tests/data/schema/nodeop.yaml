@@ -344,6 +344,8 @@
 - case: a cron job of another namespace
   spec: {command: ["true"], beforeFirstNode: {cronJob: backup/etcd}}
   rejected: cronJob must be the name of a CronJob in the same namespace
+- case: a failure threshold instead of the default stop
+  spec: {command: ["true"], cordon: true, maxFailures: 1}
 - case: two failure thresholds
   spec: {command: ["true"], stopOnFailure: true, maxFailures: 1}
   rejected: stopOnFailure and maxFailures exclude each other

@@ -75,7 +75,7 @@ impl World {
             .filter(|node| is_worker(node))
             .count();
         let max = count(&record.object["spec"]["maxFailures"], total);
-        let max = max.or(record.spec.stop_on_failure.then_some(0));
+        let max = max.or(record.spec.stops_on_failure().then_some(0));
         max.is_some_and(|max| control_plane > 0 || workers > max)
     }
 

@@ -33,7 +33,7 @@ async fn deleted_node_delays_and_then_stops_operation() {
 
 #[tokio::test(start_paused = true)]
 async fn ready_replacement_ends_wait_for_deleted_node() {
-    let mut world = deleted_control_plane_node(&json!({})).await;
+    let mut world = deleted_control_plane_node(&json!({"stopOnFailure": false})).await;
     let labels = json!({"node-role.kubernetes.io/control-plane": ""});
     let created = json!({"metadata": {"creationTimestamp": world.now()}});
     let replacement = with(json!(*node("cp-4", &labels)), &created);

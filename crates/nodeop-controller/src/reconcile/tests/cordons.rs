@@ -72,7 +72,7 @@ async fn earlier_cordon_is_removed_or_taken_over() {
 
 #[tokio::test(start_paused = true)]
 async fn deleted_replaced_operation_leaves_failed_nodes_cordoned() {
-    let mut world = World::new(&cordon(), &["a", "b"]);
+    let mut world = World::new(&continuing(cordon()), &["a", "b"]);
     world.reach("a", NodeStep::Running).await;
     world.patch(NODE_OP, json!({"spec": {"paused": true}}));
     world.end_jobs("Failed");

@@ -407,7 +407,7 @@ mod pdbs {
 
     #[tokio::test(start_paused = true)]
     async fn permanent_pdb_fails_node_before_cordon() {
-        let mut world = World::new(&drain(), &["a", "b"]);
+        let mut world = World::new(&continuing(drain()), &["a", "b"]);
         add_workload(&world, "a", &json!([]));
         // An operation that failed has left this cordon.
         world.patch(&node_path("a"), cordoned_by("shop/other@uid-9"));

@@ -163,6 +163,11 @@ pub(super) fn failing_health_check() -> Value {
         "expression": "true"}]})
 }
 
+/// Returns a spec with which the operation continues after a node has failed.
+pub(super) fn continuing(spec: Value) -> Value {
+    with(spec, &json!({"stopOnFailure": false}))
+}
+
 pub(super) const OWN: &str = "shop/rollout@uid-1";
 
 pub(super) const OTHER: &str = "shop/other@uid-9";

@@ -3,6 +3,19 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
+async fn disabling_drain_still_stops_at_first_failure() {
+    let spec = with(plain(), &json!({"drainOptions": {"enabled": true}}));
+    let mut world = World::new(&spec, &["a", "b"]);
+    world.reach("a", NodeStep::Running).await;
+    let off = json!({"spec": {"drainOptions": {"enabled": false}}});
+    world.patch(NODE_OP, off);
+    world.end_jobs("Failed");
+    settle(&mut world).await;
+    assert_eq!(world.get(NODE_OP)["status"]["phase"], "Failed");
+    assert_eq!(count(&world, "/jobs/"), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn disabling_drain_keeps_disruption_limits() {
     let mut world = blocked_control_plane_drain(&["cp-1", "cp-2", "a"]).await;
     protect(&world, "a", Some("true"));

@@ -377,7 +377,7 @@ async fn after_the_reboot(log: &mut Log) {
     world.set_ready("a", false);
     log.record_until_timeout(&mut world, "the node goes down after its verification")
         .await;
-    let mut world = World::new(&reboot(), TWO_NODES);
+    let mut world = World::new(&continuing(reboot()), TWO_NODES);
     world.reach("a", NodeStep::Verifying).await;
     world.reach("b", NodeStep::Running).await;
     world.set_ready("a", false);

@@ -266,7 +266,7 @@ async fn check_broken_by_reboot_or_runtime_reruns() {
 
 #[tokio::test(start_paused = true)]
 async fn registry_outage_fails_only_due_node() {
-    let mut world = World::new(&with(cordon(), &closed_window()), &["a", "b"]);
+    let mut world = World::new(&with(continuing(cordon()), &closed_window()), &["a", "b"]);
     world.reconcile().await.unwrap();
     set_state(&world, "rollout-a-", "Pending", &pull_fails());
     set_state(&world, "rollout-b-", "Pending", &pull_fails());

@@ -103,7 +103,7 @@ async fn reboot_waits_two_minutes_for_volume_detach() {
 
 #[tokio::test(start_paused = true)]
 async fn reboot_pod_is_deleted_with_node_result() {
-    let mut spec = reboot();
+    let mut spec = continuing(reboot());
     spec["rebootTimeoutSeconds"] = json!(5);
     let mut world = World::new(&spec, &["a", "b"]);
     world.reach("a", NodeStep::Rebooting).await;

@@ -245,8 +245,15 @@ fn failures_stop_operation_at_limit() {
     let failed = Some(NodeReason::CommandFailed);
     let down = Some(NodeReason::NodeNotReady);
     let stops = json!({"command": ["true"], "stopOnFailure": true});
+    let continues = json!({"command": ["true"], "cordon": true, "stopOnFailure": false});
+    let drains = json!({"command": ["true"], "drainOptions": {"enabled": true}});
+    let reboots = json!({"command": ["true"], "rebootOnSuccess": true});
     for (spec, ended, expected) in [
-        (cordon(), &[("a", failed), ("b", failed)][..], None),
+        (continues, &[("a", failed), ("b", failed)][..], None),
+        (json!({"command": ["true"]}), &[("a", failed)], None),
+        (cordon(), &[("a", failed)], Some(Stop::Failure)),
+        (drains, &[("a", failed)], Some(Stop::Failure)),
+        (reboots, &[("a", failed)], Some(Stop::Failure)),
         (stops.clone(), &[("a", failed)], Some(Stop::Failure)),
         (stops.clone(), &[("a", down)], None),
         (stops, &[("s1", down)], Some(Stop::Failure)),
@@ -287,7 +294,8 @@ fn failures_stop_operation_at_limit() {
 fn control_plane_failure_stops_worker_reboots() {
     let reboot = json!({"command": ["true"], "rebootOnSuccess": true});
     let stop = Some(Stop::ControlPlane("s1".to_owned()));
-    for (spec, expected) in [(reboot, stop), (cordon(), None)] {
+    for (mut spec, expected) in [(reboot, stop), (cordon(), None)] {
+        spec["stopOnFailure"] = json!(false);
         let mut case = Case::new(&spec, &["a", "s1"]);
         case.end("s1", Some(NodeReason::VerifyFailed));
         assert_eq!(case.choose().stop, expected, "{spec}");

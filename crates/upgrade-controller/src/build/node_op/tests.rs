@@ -233,7 +233,7 @@ fn stop_on_failure_defaults_to_true() {
         ("maxFailures: 1\nstopOnFailure: false", false),
     ] {
         let spec = built(&format!("image: i\n{input}"));
-        assert_eq!(spec.stop_on_failure, expected, "{input}");
+        assert_eq!(spec.stop_on_failure, Some(expected), "{input}");
     }
 }
 

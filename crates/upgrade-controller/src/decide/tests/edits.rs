@@ -132,7 +132,7 @@ fn held_edit_starts_no_further_node() {
     fixture.retry("1");
     assert_eq!(fixture.reconcile(), "delete, create");
     assert_eq!(fixture.listed_nodes(), ["a", "b"]);
-    assert!(!fixture.node_op.unwrap().spec.stop_on_failure);
+    assert!(!fixture.node_op.unwrap().spec.stops_on_failure());
 }
 
 #[test]
