@@ -134,7 +134,7 @@ spec:
           - cronJob
          type: object
         command:
-         description: The command to run on each node and its arguments. It runs as root in a privileged container, with the node's root file system mounted at hostMountPath. For a shell command write ["sh", "-c", "..."].
+         description: The command to run on each node and its arguments. It runs as root in a privileged container, with the node's root file system mounted at hostMountPath. It shares the node's processes, network and host name. For a shell command write ["sh", "-c", "..."].
          items:
           maxLength: 131071
           type: string

@@ -1,6 +1,7 @@
 //! Tests nodes that stay Ready although their CNI plugin is broken, so that Pods can neither start
 //! nor terminate there.
 
+use api_types::agent::AGENT_PATH;
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, Phase};
 use e2e::cluster::Cluster;
 use e2e::nodes::{Node, NodeSpec, RealNodes};
@@ -14,6 +15,8 @@ const NODES: [&str; 2] = ["worker-1", "worker-2"];
 const NETWORK: &str = "/etc/cni/net.d/10-node.conflist";
 /// Name of a network plugin that is not installed.
 const BROKEN: &str = "gone";
+/// An image whose node agent runs its second argument as a shell command.
+const SHELL_AGENT: &str = "registry.example.com/shell-agent:1";
 
 struct Fixture {
     world: World<NodeOp>,
@@ -33,6 +36,9 @@ async fn broken_network_fails_node_with_pod_event() {
         .argument("--pod-start-seconds=30")
         .argument(&format!("--agent-image={agent}"));
     let _running = controller.start(&cluster).unwrap();
+    let script = b"#!/bin/sh\nexec sh -c \"$2\"\n";
+    let image = nodes.busybox().unwrap().file("node-agent", 0o755, script);
+    nodes.images().put(SHELL_AGENT, image.unwrap()).unwrap();
     let fixture = Fixture {
         world: World::new(&cluster, "network").await,
         nodes,
@@ -92,10 +98,11 @@ impl Fixture {
         self.nodes.get(name).unwrap()
     }
 
-    /// Runs a shell command on the first node, and returns the status at the end.
+    /// Runs a shell command on the first node, and returns the status at the end. The NodeOp poses
+    /// as a rollback, because the Pod of a user's command needs no network plugin.
     async fn run(&self, name: &str, command: &str) -> NodeOpStatus {
         let spec = json!({
-            "command": ["sh", "-c", command],
+            "image": SHELL_AGENT, "command": [AGENT_PATH, "rollback", command],
             "nodeSelector": {"matchLabels": {"kubernetes.io/hostname": NODES[0]}},
         });
         let node_op = json!({"metadata": {"name": name}, "spec": spec});

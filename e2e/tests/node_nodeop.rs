@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use api_types::nodeop::{ImageSource, NodeOp, NodeOpStatus, NodeReason, Phase};
+use api_types::nodeop::{ImageSource, NodeOp, NodeOpStatus, NodeReason, NodeStep, Phase};
 use e2e::cluster::Cluster;
 use e2e::nodes::{NodeSpec, RealNodes};
 use e2e::operator::{self, Controller};
@@ -11,6 +11,7 @@ use e2e::plugin::kairos;
 use e2e::supervisor::RUN_VARIABLE;
 use e2e::wait::{TIMEOUT, eventually};
 use e2e::world::{World, is_cordoned};
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt as _;
 use kube::api::{ListParams, LogParams};
@@ -33,6 +34,14 @@ async fn operate(world: &World<NodeOp>, name: &str, spec: Value) -> NodeOpStatus
     let node_op = json!({"metadata": {"name": name}, "spec": spec});
     world.create::<NodeOp>(node_op).await;
     world.finished(name).await
+}
+
+/// Returns the spec that runs a shell script once on one node.
+fn script_on(node: &str, script: &str) -> Value {
+    json!({
+        "nodeSelector": {"matchLabels": {"kubernetes.io/hostname": node}},
+        "command": ["sh", "-ec", script], "backoffLimit": 0,
+    })
 }
 
 /// Returns the Pods of a NodeOp.
@@ -59,6 +68,7 @@ async fn commands_run_on_real_nodes() {
     ];
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();
     operator::install(&cluster).await.unwrap();
+    cluster.start_dns().await.unwrap();
     let agent = operator::agent_image(&nodes).unwrap();
     let controller = Controller::new(&cluster, "nodeop-controller", None)
         .await
@@ -70,6 +80,8 @@ async fn commands_run_on_real_nodes() {
 
     example_reads_node_files(&world).await;
     minimal_manifest_runs_on_all_nodes(&world).await;
+    command_shares_node_namespaces(&world, &nodes).await;
+    deadline_and_deletion_end_detached_children(&world, &nodes).await;
     unstartable_command_is_reported(&world).await;
     command_runs_as_root_despite_image_user(&world, agent).await;
     plugin_prints_output_per_node(&world).await;
@@ -113,7 +125,7 @@ async fn plugin_prints_output_per_node(world: &World<NodeOp>) {
 
 async fn example_reads_node_files(world: &World<NodeOp>) {
     let mut spec = serde_saphyr::from_str::<NodeOp>(EXAMPLE).unwrap().spec;
-    // The request to the Service of the API server needs kube-proxy, routes and forwarding.
+    // The request to the Service of the API server needs kube-proxy and routes.
     // A node can be Ready before kube-proxy has written its rules.
     spec.command[2]
         .push_str(" && until echo | nc -w 30 10.96.0.1 443 2> /dev/null; do sleep 1; done");
@@ -140,6 +152,54 @@ async fn minimal_manifest_runs_on_all_nodes(world: &World<NodeOp>) {
     let name = world.apply(MINIMAL).await;
     let status = world.finished(&name).await;
     assert_eq!(status.summary.as_ref().unwrap().done, "3/3", "{status:#?}");
+}
+
+async fn command_shares_node_namespaces(world: &World<NodeOp>, nodes: &RealNodes) {
+    const SYSCTL: &str = "/proc/sys/net/core/somaxconn";
+    let node = NODES[1];
+    let on_machine = std::fs::read_to_string(SYSCTL).unwrap();
+    let change = "hostname > /host/run/seen-name; cat /proc/1/cmdline > /host/run/seen-init
+        sysctl -w net.core.somaxconn=9999
+        until nslookup kubernetes.default.svc.cluster.local | grep -w 10.96.0.1; do sleep 1; done";
+    // A second Pod would not see a setting of the first Pod's own network.
+    let read = format!("cat {SYSCTL} > /host/run/seen-sysctl");
+    for (name, script) in [("change", change), ("read-back", &read)] {
+        let status = operate(world, name, script_on(node, script)).await;
+        assert_eq!(status.phase, Some(Phase::Completed), "{status:#?}");
+    }
+    let seen = |path| nodes.get(node).unwrap().seen_file(path).unwrap();
+    assert_eq!(seen("/run/seen-name").trim(), node);
+    assert_eq!(seen("/run/seen-init"), seen("/proc/1/cmdline"));
+    assert_eq!(seen("/run/seen-sysctl"), "9999\n");
+    assert_eq!(std::fs::read_to_string(SYSCTL).unwrap(), on_machine);
+}
+
+/// In the node's PID namespace, the kernel no longer ends them together with the first process.
+async fn deadline_and_deletion_end_detached_children(world: &World<NodeOp>, nodes: &RealNodes) {
+    let node = nodes.get(NODES[2]).unwrap();
+    let start = async |name: &str| {
+        let script = format!("setsid sleep 9000 & echo $! > /host/run/{name}; wait");
+        let spec = script_on(node.name(), &script);
+        let node_op = json!({"metadata": {"name": name}, "spec": spec});
+        world.create::<NodeOp>(node_op).await;
+        eventually("the child runs", async || {
+            let pid = node.seen_file(&format!("/run/{name}"))?;
+            let path = format!("/proc/{}/comm", pid.trim());
+            (node.seen_file(&path)? == "sleep\n").then_some(path)
+        })
+        .await
+    };
+    let (late, deleted) = tokio::join!(start("late"), start("deleted"));
+    // A deadline in the spec could expire before a slow node has started the command.
+    let entry = world.step("late", node.name(), NodeStep::Running).await;
+    let deadline = json!({"spec": {"activeDeadlineSeconds": 1}});
+    e2e::objects::patch(&world.api::<Job>(), &entry.job_name.unwrap(), deadline).await;
+    world.delete("deleted").await;
+    for child in [late, deleted] {
+        let has_ended = async || node.seen_file(&child).is_none().then_some(());
+        eventually("the child has ended", has_ended).await;
+    }
+    assert_eq!(world.finished("late").await.phase, Some(Phase::Failed));
 }
 
 async fn unstartable_command_is_reported(world: &World<NodeOp>) {

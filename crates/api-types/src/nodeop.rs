@@ -140,8 +140,8 @@ pub struct NodeOpSpec {
     pub image_pull_secrets: Option<Vec<LocalObjectReference>>,
 
     /// The command to run on each node and its arguments. It runs as root in a privileged
-    /// container, with the node's root file system mounted at hostMountPath. For a shell command
-    /// write ["sh", "-c", "..."].
+    /// container, with the node's root file system mounted at hostMountPath. It shares the node's
+    /// processes, network and host name. For a shell command write ["sh", "-c", "..."].
     #[schemars(schema_with = "crate::schema::command")]
     pub command: Vec<String>,
 

@@ -94,6 +94,7 @@ pub(crate) enum Command {
     /// Run a command on nodes, and print the output of each node.
     ///
     /// Without --reboot, the command runs on all nodes at once, and a failure stops no other node.
+    /// It shares each node's processes and network, so systemctl and pkill act on the node itself.
     #[command(after_help = "Examples:
   # Print the kernel version of every node
   kubectl kairos run -- uname -r
@@ -101,7 +102,7 @@ pub(crate) enum Command {
   # Run one of the nodes' own binaries, one node at a time until one fails
   kubectl kairos run --chroot --concurrency 1 --stop-on-failure -- systemctl is-active k3s
 
-  # Drain and reboot all nodes, one at a time
+  # Drain and reboot all nodes, one at a time, for example to restart Kubernetes
   kubectl kairos run --reboot
 
   # Run a shell pipeline on some nodes

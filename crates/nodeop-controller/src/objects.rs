@@ -10,7 +10,6 @@ pub(crate) mod post_rollout;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::ImageReference;
 use api_types::agent::{
     AGENT_PATH, MOUNTED_AGENT_DIRECTORY, MOUNTED_AGENT_PATH, NodeRole, OTHER_BOOT,
 };
@@ -22,6 +21,7 @@ use api_types::names::{
     LABEL_EXCLUDE_FROM_BACKUP, LABEL_NODE, LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT, VALUE_TRUE,
 };
 use api_types::nodeop::{NodeOp, NodeOpSpec};
+use api_types::{ImageReference, Purpose};
 use clap::builder::NonEmptyStringValueParser;
 use k8s_openapi::api::batch::v1::{
     CronJob, Job, JobSpec, PodFailurePolicy, PodFailurePolicyOnExitCodesRequirement,
@@ -282,7 +282,7 @@ pub fn job(
         init_containers: boot_id_check.map(|container| vec![container]),
         containers: vec![command],
         volumes: Some(vec![host_volume()]),
-        ..PodSpec::default()
+        ..command_namespaces(node_op.purpose())
     };
     let pod_spec = with_inputs(spec, with_mounted_agent(spec, settings, pod_spec));
     let template = PodTemplateSpec {
@@ -304,6 +304,26 @@ pub fn job(
             ..JobSpec::default()
         }),
         status: None,
+    }
+}
+
+/// Returns a Pod spec with only the Linux namespaces in which the command of a Job runs.
+///
+/// A user's command is meant for the node. In the Pod's own namespaces, `systemctl` cannot connect
+/// to systemd, and a network sysctl succeeds without changing the node. The node's host name comes
+/// with its network. The node agent needs only the node's files and devices.
+fn command_namespaces(purpose: Purpose) -> PodSpec {
+    match purpose {
+        Purpose::Command => PodSpec {
+            host_pid: Some(true),
+            host_network: Some(true),
+            // Otherwise the Pod would get the node's resolver, which knows no Services.
+            dns_policy: Some("ClusterFirstWithHostNet".to_owned()),
+            ..PodSpec::default()
+        },
+        Purpose::Install | Purpose::Recovery | Purpose::Rollback | Purpose::AutomaticRollback => {
+            PodSpec::default()
+        }
     }
 }
 

@@ -1,3 +1,4 @@
+use api_types::names::LABEL_NODEOPUPGRADE;
 use api_types::nodeop::NodeStep;
 use fake_apiserver::{hostile, places};
 use serde_json::{Value, json};
@@ -45,6 +46,31 @@ fn job_runs_command_once_in_one_boot() {
         &flags(),
         Some(&node("a", &json!({})))
     ));
+}
+
+#[test]
+fn only_user_command_shares_host_namespaces() {
+    for (subcommand, upgrade, reboots, purpose) in [
+        ("chroot", None, true, Purpose::Command),
+        ("rollback", None, true, Purpose::Rollback),
+        ("rollback", Some("os"), true, Purpose::AutomaticRollback),
+        ("upgrade", Some("os"), true, Purpose::Install),
+        ("upgrade", Some("os"), false, Purpose::Recovery),
+    ] {
+        let spec = json!({"command": [AGENT_PATH, subcommand], "rebootOnSuccess": reboots});
+        let mut node_op = node_op(&spec);
+        let label = upgrade.map(|name| (LABEL_NODEOPUPGRADE.to_owned(), name.to_owned()));
+        node_op.labels_mut().extend(label);
+        assert_eq!(node_op.purpose(), purpose);
+        let job = job(&node_op, "a", NodeRole::Worker, &flags(), None);
+        let pod = job.spec.unwrap().template.spec.unwrap();
+        let expected = match purpose {
+            Purpose::Command => (Some(true), Some(true), Some("ClusterFirstWithHostNet")),
+            _ => (None, None, None),
+        };
+        let found = (pod.host_pid, pod.host_network, pod.dns_policy.as_deref());
+        assert_eq!(found, expected, "{purpose:?}");
+    }
 }
 
 #[test]

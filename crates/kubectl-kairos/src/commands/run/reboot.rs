@@ -81,7 +81,7 @@ pub(super) fn outage(command: &[&str]) -> Option<Outage> {
         ("poweroff" | "halt" | "shutdown", _)
         | ("systemctl", ["poweroff" | "halt" | "suspend" | "rescue" | "emergency", ..])
         | ("init" | "telinit", ["0" | "1"]) => Some(Outage::Shutdown),
-        ("systemctl", ["stop" | "restart", units @ ..]) => {
+        ("systemctl", ["stop" | "restart" | "kill", units @ ..]) | ("pkill" | "killall", units) => {
             units.iter().any(is_kubernetes).then_some(Outage::Service)
         }
         ("rc-service" | "service", [unit, "stop" | "restart"]) => {
@@ -217,6 +217,10 @@ mod tests {
             ("systemctl restart k3s.service", Some(Outage::Service)),
             ("rc-service k0sworker stop", Some(Outage::Service)),
             ("k3s-killall.sh", Some(Outage::Service)),
+            ("systemctl kill kubelet", Some(Outage::Service)),
+            ("pkill -9 k3s", Some(Outage::Service)),
+            ("killall containerd", Some(Outage::Service)),
+            ("pkill -HUP chronyd", None),
             ("systemctl restart chronyd", None),
             ("systemctl status k3s 2>&1", None),
             ("grep poweroff /host/var/log/messages", None),

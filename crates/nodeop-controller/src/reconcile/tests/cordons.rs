@@ -196,7 +196,7 @@ async fn job_without_pod_uncordons_node() {
 #[tokio::test(start_paused = true)]
 async fn rejected_reboot_pod_blocks_before_any_node() {
     let mut world = World::new(&reboot(), &["a"]);
-    world.reject_body("hostPID", 403);
+    world.reject_body("--not-after", 403);
     settle(&mut world).await;
     assert_progressing(&world, Reason::PodRejected, "");
     assert_eq!(count(&world, "/jobs/"), 0);
