@@ -37,3 +37,18 @@ groups:
         The NodeOp {{ $labels.resource_namespace }}/{{ $labels.name }} rebooted {{ $labels.node }} in
         {{ or $labels.cluster "the cluster" }} more than 15 minutes ago, and the node is not Ready in a new boot.
       runbook_url: docs/troubleshooting.md#kairosrebootoverdue
+  # KairosUpgradeStalled covers the NodeOps of upgrades, but not an upgrade that waits for this node.
+  - alert: KairosCommandOverdue
+    expr: >-
+      time() - max by (cluster, resource_namespace, name, node) (
+        last_over_time(kairos_nodeop_node_since_timestamp_seconds{phase="Running", step="Running", upgrade=""}[5m])
+      ) > 7200
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: A command has been running for more than two hours
+      description: >-
+        The command of the NodeOp {{ $labels.resource_namespace }}/{{ $labels.name }} has not finished on
+        {{ $labels.node }} in {{ or $labels.cluster "the cluster" }}. Upgrades and reboots of this node wait for it.
+      runbook_url: docs/troubleshooting.md#kairoscommandoverdue

@@ -65,3 +65,31 @@ tests:
         runbook_url: docs/troubleshooting.md#kairosrebootoverdue
   - {eval_time: 59m, alertname: KairosRebootOverdue, exp_alerts: *reboot-overdue}
   - {eval_time: 61m, alertname: KairosRebootOverdue}
+- name: a command hangs across a restart, beside one that ends in time, a long drain and an upgrade
+  interval: 1m
+  input_series:
+  - series: 'kairos_nodeop_node_since_timestamp_seconds{cluster="site",resource_namespace="default",name="a",node="worker-1",phase="Running",step="Running",instance="old"}'
+    values: '0x140 stale'
+  - series: 'kairos_nodeop_node_since_timestamp_seconds{cluster="site",resource_namespace="default",name="a",node="worker-1",phase="Running",step="Running",instance="new"}'
+    values: '_x144 0x36 stale'
+  - series: 'kairos_nodeop_node_since_timestamp_seconds{cluster="site",resource_namespace="default",name="a",node="worker-2",phase="Running",step="Running"}'
+    values: '0x119 stale'
+  - series: 'kairos_nodeop_node_since_timestamp_seconds{cluster="site",resource_namespace="default",name="b",node="worker-3",phase="Running",step="Draining"}'
+    values: '0x200'
+  - series: 'kairos_nodeop_node_since_timestamp_seconds{cluster="site",resource_namespace="default",name="u",node="worker-4",phase="Running",step="Running",upgrade="u"}'
+    values: '0x200'
+  alert_rule_test:
+  - {eval_time: 2h, alertname: KairosCommandOverdue}
+  - eval_time: 127m
+    alertname: KairosCommandOverdue
+    exp_alerts: &command-overdue
+    - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: a, node: worker-1}
+      exp_annotations:
+        summary: A command has been running for more than two hours
+        description: >-
+          The command of the NodeOp default/a has not finished on worker-1 in site. Upgrades and reboots of this node
+          wait for it.
+        runbook_url: docs/troubleshooting.md#kairoscommandoverdue
+  - {eval_time: 143m, alertname: KairosCommandOverdue, exp_alerts: *command-overdue}
+  - {eval_time: 3h, alertname: KairosCommandOverdue, exp_alerts: *command-overdue}
+  - {eval_time: 190m, alertname: KairosCommandOverdue}
