@@ -230,6 +230,13 @@ fn describe(
             (None, Some((_, NodeReason::VerifyFailed))) if purpose.is_rollback() => {
                 (cause, Some(CHECK_PERSISTENT_FILES.to_owned()))
             }
+            // One step later, the Job may exist although the status does not show it yet.
+            (None, Some((_, NodeReason::NodeReplaced)))
+                if entry.step == Some(NodeStep::Draining) =>
+            {
+                let advice = "Nothing ran there, and a retry continues with the remaining nodes.";
+                (cause, Some(advice.to_owned()))
+            }
             (None, Some((state, reason))) => (cause, next_step(state, reason).map(str::to_owned)),
             (None, None) if entry.cordon == Some(CordonOwner::EarlierOperation) => (
                 cause,

@@ -103,6 +103,25 @@ async fn full_node_fails_unchanged() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn retry_continues_after_deletion_during_drain() {
+    let mut world = blocked_drain(&drain()).await;
+    world.remove(&node_path("a"));
+    settle(&mut world).await;
+    let advice = "Nothing ran there, and a retry continues";
+    assert_failed(&world, "a", NodeReason::NodeReplaced, advice);
+    assert_eq!(world.status().phase, Some(Phase::Failed));
+    assert_eq!(count(&world, "/jobs/"), 0);
+
+    // A retry names the nodes that have failed.
+    world.patch(NODE_OP, json!({"spec": {"includeNodes": ["a"]}}));
+    retry(&mut world).await;
+    world.reach("b", NodeStep::Running).await;
+    world.end_jobs("Complete");
+    settle(&mut world).await;
+    assert_eq!(world.status().phase, Some(Phase::Completed));
+}
+
+#[tokio::test(start_paused = true)]
 async fn job_of_deleted_node_is_ended() {
     let mut world = World::new(&cordon(), &["a"]);
     world.reach("a", NodeStep::Running).await;

@@ -268,6 +268,20 @@ fn deleted_node_failures_need_retry_or_new_image() {
     }
 }
 
+/// The alert `KairosUpgradeFailed` fires for as long as the status has a failed node.
+#[test]
+fn retry_forgets_node_deleted_during_drain() {
+    let deleted = "a: {phase: Failed, reason: NodeReplaced, state: Unchanged}";
+    let mut fixture = finished("image: i", FAILED, deleted);
+    fixture.retry("1");
+    assert_eq!(fixture.reconcile(), "delete, create");
+    assert!(!fixture.status().node_statuses["a"].phase.is_terminal());
+    fixture.report(COMPLETED, "b: {phase: Completed}");
+    fixture.reconcile();
+    assert_eq!(json!(fixture.status().phase), "Completed");
+    assert!(!fixture.status().node_statuses.contains_key("a"));
+}
+
 #[test]
 fn deletion_skips_foreign_and_terminating_node_ops() {
     let changes: [fn(&mut NodeOp); 2] = [
