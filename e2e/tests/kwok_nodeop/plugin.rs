@@ -686,12 +686,15 @@ async fn reboot_skips_risky_nodes_and_stops_on_failure() {
         "installation": "Finished",
     });
     let marked = json!({"annotations": {"operator.kairos.io/next-boot": mark.to_string()}});
-    for (node, metadata) in nodes.iter().zip([passive, marked]) {
+    for (node, metadata) in nodes.iter().zip([&passive, &marked, &passive]) {
         objects::patch(&world.node_api(), node, json!({"metadata": metadata})).await;
     }
+    // The other passive node is in service, as after a rollback.
+    let cordon = json!({"spec": {"unschedulable": true}});
+    objects::patch(&world.node_api(), &nodes[0], cordon).await;
     let reboot = format!("run --reboot -l {LABEL}={}", world.name());
     let user = confined_user(&world).await;
-    let rebooting = expect_as(&world, &user, &reboot, 0, "2 nodes Completed");
+    let rebooting = expect_as(&world, &user, &reboot, 1, "2 nodes Completed");
     let (text, ()) = tokio::join!(rebooting, async {
         world.reboot_when_permitted(&nodes[2]).await;
         world.reboot_when_permitted(&nodes[3]).await;
@@ -699,6 +702,7 @@ async fn reboot_skips_risky_nodes_and_stops_on_failure() {
     for node in &nodes[..2] {
         assert!(text.contains(&format!("{node} is left out")));
     }
+    assert!(text.contains(&format!("has left out {}", nodes[0])));
     let failing = format!("{reboot} --image fails -- false");
     let text = expect_as(&world, &user, &failing, 1, "1 not started").await;
     assert!(!text.contains("--chroot"));

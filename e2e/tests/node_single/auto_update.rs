@@ -129,9 +129,15 @@ impl<'a> AutoUpdate<'a> {
         self.publish(FIXED, Upgrade::Works);
         self.run_job("Failed", "kairos has failed").await;
         assert_eq!(self.upgrade().await.spec.image, image(BAD));
-        let error = kairos_error(cluster, namespace, TIMEOUT, &["run", "--reboot"]).await;
-        assert!(error.contains(&format!("{NODE} is left out")), "{error}");
         fallback::late_rollback_only_verifies(self.world).await;
+
+        // A reboot includes the passive node only while it is in service.
+        let reboot = ["run", "--reboot", "--dry-run=client"];
+        kairos(cluster, namespace, TIMEOUT, &reboot).await;
+        self.world.kubectl(&["cordon", NODE]).await;
+        let error = kairos_error(cluster, namespace, TIMEOUT, &reboot).await;
+        assert!(error.contains(&format!("{NODE} is left out")), "{error}");
+        self.world.kubectl(&["uncordon", NODE]).await;
 
         // An administrator returns to the previous image. The pause saves the test a reboot.
         kairos(cluster, namespace, TIMEOUT, &["pause"]).await;

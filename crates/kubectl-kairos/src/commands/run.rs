@@ -239,6 +239,11 @@ async fn run_with_reboot(
         note(&format!("For the output of the command, run {logs}."));
         suggest_chroot(&connection, arguments, &name).await;
     }
+    ensure!(
+        left_out.is_empty(),
+        "the reboot has left out {}. The warnings above say why, and what to do.",
+        left_out.join(", ")
+    );
     Ok(exit_code)
 }
 

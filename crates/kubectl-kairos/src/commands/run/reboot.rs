@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::conditions;
 
-use crate::state::inventory::other_boot_state;
+use crate::state::inventory::{is_cordoned, other_boot_state};
 use crate::state::operation::Operation;
 
 /// Commands that run the command in their arguments.
@@ -157,15 +157,21 @@ pub(super) fn risk(node: &Node) -> Option<String> {
                 .to_owned(),
         );
     }
-    let state = other_boot_state(node).filter(|state| ["passive", "recovery"].contains(state))?;
+    let state = match other_boot_state(node)? {
+        "recovery" => "runs its recovery system",
+        // After a rollback, a node is in service and keeps booting its passive system. One that
+        // was only booted into it from the console still has the cordon of its failure.
+        "passive" if is_cordoned(node) => "is cordoned, runs its passive system",
+        _ => return None,
+    };
     Some(format!(
-        "runs its {state} system, and may boot an image that has failed. Upgrade it to a working \
-         image first"
+        "{state}, and may boot an image that has failed. Upgrade it to a working image first"
     ))
 }
 
 #[cfg(test)]
 mod tests {
+    use api_types::names::LABEL_BOOT_STATE;
     use serde_json::json;
 
     use super::*;
@@ -236,6 +242,22 @@ mod tests {
         node.annotations_mut()
             .insert(ANNOTATION_PENDING_VERIFICATION.to_owned(), "{}".to_owned());
         assert!(risk(&node).unwrap().contains("has not verified"));
+    }
+
+    #[test]
+    fn passive_node_is_rebooted_unless_cordoned() {
+        for (state, is_cordoned, is_left_out) in [
+            ("passive", false, false),
+            ("passive", true, true),
+            ("recovery", false, true),
+            ("active", true, false),
+        ] {
+            let (_, mut node) = cluster_node("a", "v4.1.2");
+            node.labels_mut()
+                .insert(LABEL_BOOT_STATE.to_owned(), state.to_owned());
+            node.spec.get_or_insert_default().unschedulable = Some(is_cordoned);
+            assert_eq!(risk(&node).is_some(), is_left_out, "{state} {is_cordoned}");
+        }
     }
 
     #[test]
