@@ -102,6 +102,8 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
     if arguments.chroot {
         command.splice(0..0, ["chroot", HOST]);
     }
+    // The kubelet expands `$(NAME)`, and turns `$$` into `$`.
+    let command: Vec<String> = command.iter().map(|arg| arg.replace('$', "$$")).collect();
     let mut spec = json!({
         "command": command,
         "nodeSelector": arguments.rollout.selector.as_deref().map(selector::parse).transpose()?,
@@ -319,6 +321,13 @@ mod tests {
     #[test]
     fn command_is_passed_unchanged() {
         insta::assert_snapshot!(render("", &["cat", "/host/etc/os-release"]));
+    }
+
+    #[test]
+    fn dollars_are_escaped_for_kubelet() {
+        let manifest = build("", &["echo", "pa$$word", "$(NODE_NAME)"]).unwrap();
+        let expected = json!(["echo", "pa$$$$word", "$$(NODE_NAME)"]);
+        assert_eq!(manifest["spec"]["command"], expected);
     }
 
     #[test]
