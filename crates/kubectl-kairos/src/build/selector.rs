@@ -7,16 +7,25 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Expression, Selector, SelectorExt as _};
 use serde_json::Value;
 
-/// Parses a selector such as `role=worker,disk!=slow,!old`. An empty string, for example from an
+/// Parses a selector such as `role=worker,site in (a,b),!old`. An empty string, for example from an
 /// unset variable, is an error, because its selector would match every node.
 pub(crate) fn parse(text: &str) -> anyhow::Result<LabelSelector> {
+    let mut is_in_set = false;
+    let is_separator = |letter: char| {
+        match letter {
+            '(' => is_in_set = true,
+            ')' => is_in_set = false,
+            _ => {}
+        }
+        letter == ',' && !is_in_set
+    };
     let selector: Selector = text
-        .split(',')
+        .split(is_separator)
         .map(|part| {
             expression(part.trim()).with_context(|| {
                 format!(
                     "\"{part}\" is not a valid label selector. Use LABEL=VALUE, LABEL!=VALUE, \
-                     LABEL or !LABEL."
+                     LABEL in (A,B), LABEL notin (A,B), LABEL or !LABEL."
                 )
             })
         })
@@ -71,6 +80,21 @@ fn expression(part: &str) -> Option<Expression> {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./".contains(letter);
     let word = |text: &str| text.chars().all(is_plain).then(|| text.to_owned());
     let key = |text: &str| word(text).filter(|text| !text.is_empty());
+    if let Some((start, set)) = part.split_once('(') {
+        let (name, operator) = start.trim_end().rsplit_once(' ')?;
+        let name = key(name.trim_end())?;
+        // With an empty value, as from an unset variable, `notin` would match every node.
+        let values = set
+            .strip_suffix(')')?
+            .split(',')
+            .map(|value| key(value.trim()))
+            .collect::<Option<_>>()?;
+        return match operator {
+            "in" => Some(Expression::In(name, values)),
+            "notin" => Some(Expression::NotIn(name, values)),
+            _ => None,
+        };
+    }
     if let Some((name, value)) = part.split_once("!=") {
         return Some(Expression::NotEqual(key(name)?, word(value)?));
     }
@@ -124,12 +148,24 @@ mod tests {
     }
 
     #[test]
+    fn parses_sets_as_described() {
+        let described = "a in (b,c),d=e,f notin (g,h)";
+        for text in [described, "f  notin(h, g), d in (e), a in ( b,c )"] {
+            let stored = serde_json::json!(parse(text).unwrap());
+            assert_eq!(describe(&stored), described);
+        }
+    }
+
+    #[test]
     fn invalid_selector_lists_supported_forms() {
         for text in [
             "a b",
             "=x",
-            "a in (b)",
-            "a in (b,c)",
+            "a in (b",
+            "a in (b,c) d",
+            "a notin ()",
+            "a of (b)",
+            "in (b)",
             "a==b",
             "",
             ",",
