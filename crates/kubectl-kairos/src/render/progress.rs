@@ -90,8 +90,10 @@ pub(crate) fn changes(
         ));
     }
     let wait = after.wait_message();
-    // Until a node has started, no node entry or command output explains the wait, so show it.
-    let is_shown = !only_problems || after.status.node_statuses.is_empty();
+    // Until a node has started, no node entry or command output explains the wait, so show it. A
+    // node that another operation holds has no entry either.
+    let is_shown =
+        !only_problems || after.status.node_statuses.is_empty() || after.awaits_other_operation();
     if is_shown && before.and_then(Operation::wait_message) != wait {
         lines.extend(wait.map(str::to_owned));
     }
@@ -281,6 +283,19 @@ mod tests {
             changes(Some(&before), &after, Verbosity::Problems, at(0)),
             ["forbidden"]
         );
+    }
+
+    #[test]
+    fn problems_name_operation_that_holds_last_node() {
+        let before = operation("Running", &[("a".to_owned(), node("Completed", ""))]);
+        let mut after = before.clone();
+        let message = "b: Waiting for NodeOp default/rollback, which works on the node.";
+        let conditions = serde_json::json!([{"type": "Progressing", "status": "False",
+            "reason": "NodeClaimed", "message": message, "lastTransitionTime": at(0)}]);
+        after.status.conditions = serde_json::from_value(conditions).unwrap();
+        let log = |before| changes(Some(before), &after, Verbosity::Problems, at(0));
+        assert_eq!(log(&before), [message]);
+        assert!(log(&after).is_empty());
     }
 
     #[test]

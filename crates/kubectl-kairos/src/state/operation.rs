@@ -247,6 +247,12 @@ impl Operation {
         (is_waiting && self.blocker().is_none()).then_some(&*progressing.message)
     }
 
+    /// Returns `true` if the remaining nodes wait for another operation.
+    pub(crate) fn awaits_other_operation(&self) -> bool {
+        conditions::find(&self.status.conditions, types::PROGRESSING)
+            .is_some_and(|progressing| progressing.reason == Reason::NodeClaimed)
+    }
+
     /// Returns how many nodes are done, and how many have failed.
     pub(crate) fn totals(&self) -> Vec<String> {
         let Some(counts) = &self.status.summary else {
