@@ -3,13 +3,14 @@
 use anyhow::{Context as _, anyhow};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{DynamicObject, ListParams, ObjectList, ObjectMeta, Request};
 use kube::{Api, ResourceExt as _};
 use operator_runtime::untrusted;
 
 use crate::build::explain::Inaccessible;
 use crate::client::connection::Connection;
-use crate::state::controller::{Controller, Installation};
+use crate::state::controller::{Controller, Installation, may_restart_controllers};
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::{Kind, Operation};
@@ -111,6 +112,9 @@ pub(crate) async fn controller_problem(
     for &controller in Controller::needed_by(object) {
         let problem = match installation(connection, controller).await {
             Installation::Unknown if late != Some(controller) => None,
+            Installation::NotReady { .. } if may_restart_controllers(object, Timestamp::now()) => {
+                None
+            }
             installation => controller.explain(&installation),
         };
         if problem.is_some() {

@@ -228,6 +228,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn controller_is_not_reported_during_reboot() {
+        let connection = testing::connection_to(PERMISSIONS, |_, _| {
+            let list = serde_json::json!({"metadata": {}, "items": [{"metadata": {}}]});
+            ("200 OK".to_owned(), list.to_string())
+        })
+        .await;
+        for (step, is_reported) in [("Rebooting", false), ("Preflight", true)] {
+            let mut node = testing::node(step, "");
+            node.since.as_mut().unwrap().0 = Timestamp::now();
+            let mut upgrade = testing::operation("Running", &[("a".to_owned(), node)]);
+            upgrade.kind = Kind::Upgrade;
+            let object = Object::Operation(Box::new(upgrade));
+            let problem = find::controller_problem(&connection, &object, None).await;
+            assert_eq!(problem.is_some(), is_reported, "{step}");
+        }
+    }
+
+    #[tokio::test]
     async fn only_first_read_error_is_final() {
         let requests = AtomicUsize::new(0);
         let connection = testing::connection_to(PERMISSIONS, move |_, _| {

@@ -1,9 +1,14 @@
 //! Which controller an object depends on, and what to do if it is missing. Pure.
 
+use api_types::nodeop::NodeStep;
 use api_types::nodeopupgrade::UpgradePhase;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::state::object::{Object, ObjectKind};
 use crate::state::operation::Kind;
+
+/// How long the drain or the reboot of a node explains a controller without a ready Pod.
+const MAX_RESTART: SignedDuration = SignedDuration::from_mins(10);
 
 /// A controller that can be left out of an installation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,12 +95,50 @@ impl Controller {
     }
 }
 
+/// Returns `true` if the operation itself may have stopped a controller just now, by draining or
+/// rebooting its node. The status then freezes, possibly at an earlier step of that node.
+pub(crate) fn may_restart_controllers(object: &Object, now: Timestamp) -> bool {
+    let Object::Operation(operation) = object else {
+        return false;
+    };
+    let stops_pods = operation.kind == Kind::Upgrade
+        || operation.spec["rebootOnSuccess"] == true
+        || operation.spec["drainOptions"]["enabled"] == true;
+    let status = &operation.status;
+    stops_pods
+        && status
+            .rollback
+            .iter()
+            .flat_map(|rollback| rollback.nodes.values())
+            .chain(status.node_statuses.values())
+            .filter(|node| node.step.is_some_and(NodeStep::has_slot))
+            .filter_map(|node| node.since.as_ref())
+            .any(|since| now.duration_since(since.0) < MAX_RESTART)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::testing::{artifact, operation};
+    use crate::testing::{artifact, at, node, operation};
+
+    #[test]
+    fn only_recent_disruption_explains_stopped_controller() {
+        for (kind, step, second, expected) in [
+            (Kind::Upgrade, "Rebooting", 120, true),
+            (Kind::Upgrade, "Draining", 120, true),
+            (Kind::Upgrade, "Rebooting", 660, false),
+            (Kind::Upgrade, "Preflight", 120, false),
+            (Kind::NodeOp, "Running", 120, false),
+        ] {
+            let mut operation = operation("Running", &[("a".to_owned(), node(step, ""))]);
+            operation.kind = kind;
+            let object = Object::Operation(Box::new(operation));
+            let found = may_restart_controllers(&object, at(second));
+            assert_eq!(found, expected, "{step} {second}");
+        }
+    }
 
     #[test]
     fn awaited_controller_follows_phase() {
