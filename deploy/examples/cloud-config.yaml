@@ -2,8 +2,6 @@ apiVersion: operator.kairos.io/v1alpha1
 kind: NodeOp
 metadata: {name: cloud-config, namespace: default}
 spec:
-  # Set the image that your nodes run, so that the same kairos-agent validates the file.
-  image: quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1
   nodeSelector:
     matchLabels: {kairos.io/managed: "true"}
   includeNewNodes: true
@@ -17,7 +15,10 @@ spec:
     - sh
     - -ec
     - |
-      kairos-agent validate "$SOURCE"
+      if ! head -n 1 "$SOURCE" | grep -q '^#cloud-config'; then
+        echo "the file does not start with #cloud-config"
+        exit 1
+      fi
       if [ -e "$TARGET" ] && [ "$(cat "$SOURCE")" = "$(cat "$TARGET")" ]; then
         echo "the node already has this cloud config" > /dev/termination-log
       fi

@@ -294,21 +294,14 @@ async fn missing_secret_is_awaited_before_cordon(world: &World<NodeOp>) {
     assert_eq!(status.phase, Some(Phase::Completed), "{status:#?}");
 }
 
-/// Leaves out the drain and the reboot, which other tests cover. The image has a stand-in for
-/// `kairos-agent validate`.
+/// Leaves out the drain and the reboot, which other tests cover.
 async fn recipe_validates_and_writes_cloud_config_once(world: &World<NodeOp>, nodes: &RealNodes) {
     let node = NODES[2];
-    let name = "registry.example.com/validate:1";
-    let agent = b"#!/bin/sh\n[ \"$1\" = validate ] && grep -q '^#cloud-config' \"$2\"\n";
-    let image = nodes.busybox().unwrap();
-    let image = image.file("bin/kairos-agent", 0o755, agent).unwrap();
-    nodes.images().put(name, image).unwrap();
     let selector = json!({"matchLabels": {"kubernetes.io/hostname": node}});
     let mkdir = json!({"nodeSelector": selector, "command": ["mkdir", "-p", "/host/oem"]});
     operate(world, "oem", mkdir).await;
 
     let mut spec = serde_saphyr::from_str::<Value>(CLOUD_CONFIG).unwrap()["spec"].take();
-    spec["image"] = json!(name);
     spec["nodeSelector"] = selector;
     spec["rebootOnSuccess"] = json!(false);
     spec["drainOptions"]["enabled"] = json!(false);
