@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use api_types::names::{ANNOTATION_CLAIMED_BY, LABEL_MANAGED};
 use serde_json::{Value, json};
 
-use crate::scenario::{NEW_IMAGE, OLD_IMAGE, Role};
+use crate::scenario::{NEW_IMAGE, OLD_IMAGE};
 use crate::setting::Setting;
 use crate::state::app::Shutdown;
 use crate::state::faults::Fault;
-use crate::state::machine::{Health, Heartbeat, Machine, Power, System};
+use crate::state::machine::{Health, Heartbeat, Machine, Power, Role, System};
 use crate::store::{Kind, Object, text};
 use crate::time::{Seconds, local_timestamp};
 use crate::world::{Actor, World};

@@ -12,10 +12,11 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{Instant, sleep_until};
 
 use crate::disturbance::Moment;
-use crate::scenario::{Role, Scenario};
+use crate::scenario::Scenario;
 use crate::server;
 use crate::setting::Setting;
 use crate::state::history::Violation;
+use crate::state::machine::Role;
 use crate::state::processes::Controller;
 use crate::time::{START, Seconds};
 use crate::transition::Transition;

@@ -1,5 +1,7 @@
 //! Scenarios: a cluster, an operation, and its timed disturbances.
 
+pub(crate) mod progress;
+
 use std::fmt;
 use std::str::FromStr;
 
@@ -10,6 +12,7 @@ use strum::VariantArray;
 
 use crate::disturbance::{Disturbance, Moment};
 use crate::setting::Setting;
+use crate::state::machine::Role;
 use crate::store::Kind;
 use crate::time::Seconds;
 
@@ -25,12 +28,6 @@ pub(crate) const MAIN: &str = "main";
 pub(crate) const NODE_READY_TIMEOUT: Seconds = 240;
 /// Longer than any wait for a workload that will be back.
 const WORKLOAD_TIMEOUT: Seconds = 150;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
-    ControlPlane,
-    Worker,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {

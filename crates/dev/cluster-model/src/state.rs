@@ -1,5 +1,5 @@
-//! The data types of the world's state. They do not depend on the `World` that holds them. Their
-//! behavior is in the modules that extend `World`, such as `machines` and `kubelet`.
+//! The data types of the world's state. They depend neither on the `World` that holds them nor on
+//! its scenario. Their behavior is in the modules that extend `World`, such as `machines`.
 
 pub(crate) mod app;
 pub(crate) mod faults;
@@ -8,6 +8,5 @@ pub(crate) mod machine;
 pub(crate) mod pod;
 pub(crate) mod processes;
 pub(crate) mod request;
-pub(crate) mod script;
 pub(crate) mod watch;
 pub(crate) mod workload;

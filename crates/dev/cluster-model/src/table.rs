@@ -9,8 +9,9 @@ use strum::VariantArray as _;
 
 use crate::disturbance::{Disturbance, Moment};
 use crate::run::{Controllers, steps};
-use crate::scenario::{Event, Operation, Role, Scenario, Shape, seeded_by};
+use crate::scenario::{Event, Operation, Scenario, Shape, seeded_by};
 use crate::setting::Setting;
+use crate::state::machine::Role;
 use crate::time::Seconds;
 use crate::world::World;
 

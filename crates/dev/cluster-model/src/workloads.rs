@@ -6,7 +6,8 @@ mod pdbs;
 use serde_json::{Value, json};
 
 use crate::machines::{is_cordoned, is_ready};
-use crate::scenario::{Role, Shape};
+use crate::scenario::Shape;
+use crate::state::machine::Role;
 use crate::state::pod::Run;
 use crate::state::workload::{Profile, Workload};
 use crate::store::{Kind, Object, items, text};

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use fastrand::Rng;
 use serde_json::{Value, json};
 
+use crate::scenario::progress::Script;
 use crate::scenario::{Scenario, seeded_by};
 use crate::state::app::Apps;
 use crate::state::faults::{Faults, RequestFault};
@@ -13,7 +14,6 @@ use crate::state::history::History;
 use crate::state::machine::Machine;
 use crate::state::pod::PodState;
 use crate::state::processes::Processes;
-use crate::state::script::Script;
 use crate::state::watch::Watch;
 use crate::state::workload::Workload;
 use crate::store::{Kind, Object, Store, text};

@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 
 use super::known_limit::KnownLimitation;
 use crate::catalog::{Entry, is_default};
-use crate::scenario::{NAMESPACE, Operation, Role, Scenario, Shape};
+use crate::scenario::{NAMESPACE, Operation, Scenario, Shape};
 use crate::setting::Setting;
 use crate::state::app::{App, BrokenPods, Function, Harm, Placement, Shutdown, Storage};
 use crate::state::faults::RequestFault;
+use crate::state::machine::Role;
 use crate::store::Kind;
 use crate::time::Seconds;
 use crate::world::{Actor, World};

@@ -7,10 +7,11 @@ use serde_json::Value;
 use super::{RESTORED, has_slot};
 use crate::disturbance::Disturbance;
 use crate::machines::NEW_NODE;
-use crate::scenario::{MAIN, NEW_IMAGE, Role};
+use crate::scenario::{MAIN, NEW_IMAGE};
 use crate::state::history::{
     Action, Cordon, OperationRecord, Work, entries, has_failed, is_terminal,
 };
+use crate::state::machine::Role;
 use crate::store::{Object, text};
 use crate::time::seconds;
 use crate::world::World;

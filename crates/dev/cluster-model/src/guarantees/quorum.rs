@@ -1,8 +1,8 @@
 //! G3: no control-plane node is disrupted while another one is down or being disrupted.
 
 use crate::machines::{MONITOR_GRACE, is_ready};
-use crate::scenario::Role;
 use crate::state::history::{Action, has_failed};
+use crate::state::machine::Role;
 use crate::world::World;
 
 impl World {

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::limits::{count, slots};
 use crate::machines::{NEW_NODE, claimant};
-use crate::scenario::Role;
 use crate::state::history::Action;
+use crate::state::machine::Role;
 use crate::state::request::Request;
 use crate::store::{Kind, text};
 use crate::world::World;

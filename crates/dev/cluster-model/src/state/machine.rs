@@ -2,10 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::scenario::Role;
 use crate::time::Seconds;
 
 const HEARTBEAT_INTERVAL: Seconds = 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    ControlPlane,
+    Worker,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Power {
