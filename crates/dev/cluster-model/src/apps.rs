@@ -1,7 +1,8 @@
-//! Runs the applications of a generated cluster, as Kubernetes does.
+//! Runs the applications of a cluster, as Kubernetes does.
 
 mod containers;
 mod controllers;
+mod fixed;
 mod health;
 mod objects;
 mod pdbs;
@@ -11,10 +12,16 @@ use serde_json::{Value, json};
 
 use crate::machines::is_cordoned;
 use crate::state::app::{App, Function, Replica, Scale};
-use crate::state::pod::Run;
-use crate::store::{Kind, Object, text};
-use crate::workloads::shows_ready;
+use crate::state::pod::{PodState, Run};
+use crate::store::{Kind, Object, items, text};
 use crate::world::{Actor, Deletion, World};
+
+/// Returns `true` if a Pod tolerates every taint, including that of a cordon.
+pub(crate) fn tolerates_cordon(pod: &Object) -> bool {
+    items(&pod["spec"]["tolerations"])
+        .iter()
+        .any(|toleration| toleration["key"].is_null())
+}
 
 /// A Pod of an application, as the API shows it.
 pub(crate) struct Member {
@@ -41,12 +48,13 @@ impl Member {
     }
 
     pub(crate) fn is_available(&self) -> bool {
-        shows_ready(&self.pod) && !self.pod.is_terminating()
+        self.pod.is_ready() && !self.pod.is_terminating()
     }
 }
 
 impl World {
-    /// Adds an application whose Pods are running already.
+    /// Adds an application with its Pods, whether or not their nodes are cordoned. At the start of
+    /// a scenario, these Pods are running already.
     pub(crate) fn add_app(&mut self, app: &App) {
         let index = self.apps.all.len();
         self.apps.all.push(app.clone());
@@ -65,7 +73,9 @@ impl World {
                 revision: 0,
             };
             let pod = self.create_member(replica, Some(node));
-            self.pods.get_mut(pod.name()).unwrap().run = Run::Running { since: 0 };
+            if self.now == 0 {
+                self.pods.get_mut(pod.name()).unwrap().run = Run::Running { since: 0 };
+            }
         }
     }
 
@@ -112,6 +122,24 @@ impl World {
             .collect()
     }
 
+    /// Returns the Pods of an application that are neither finished nor terminating.
+    pub(crate) fn pods_of(&self, app: usize) -> Vec<Object> {
+        self.members(app)
+            .into_iter()
+            .filter(Member::is_active)
+            .map(|member| member.pod)
+            .collect()
+    }
+
+    pub(crate) fn app_of(&self, pod: &PodState) -> Option<&App> {
+        Some(&self.apps.all[pod.replica?.app])
+    }
+
+    /// Returns `true` if a Pod is Ready, and the API shows that.
+    pub(crate) fn is_serving(&self, pod: &Object) -> bool {
+        self.pods[pod.name()].is_ready && pod.is_ready() && !pod.is_terminating()
+    }
+
     pub(crate) fn serving_replicas(&self, app: usize) -> usize {
         self.pods
             .iter()
@@ -119,7 +147,7 @@ impl World {
                 state.is_ready && state.replica.is_some_and(|replica| replica.app == app)
             })
             .filter_map(|(name, _)| self.pod(name))
-            .filter(|pod| shows_ready(pod) && !pod.is_terminating())
+            .filter(|pod| pod.is_ready() && !pod.is_terminating())
             .count()
     }
 

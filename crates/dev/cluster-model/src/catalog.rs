@@ -5,7 +5,9 @@
 
 mod cloudnative_pg;
 mod longhorn;
+mod patroni;
 mod rook;
+mod volume_engine;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -279,6 +281,8 @@ impl World {
             self.run_longhorn(),
             self.run_rook(),
             self.run_cloudnative_pg(),
+            self.run_patroni(),
+            self.run_volume_engines(),
         ]
         .concat()
     }

@@ -8,10 +8,8 @@ use crate::setting::Setting;
 use crate::state::faults::Fault;
 use crate::state::machine::Power;
 use crate::state::pod::{Exit, LostRun, PodState, Purpose, Report, Run};
-use crate::state::workload::Profile;
 use crate::store::{Kind, Object, text};
 use crate::time::{Seconds, local_timestamp, seconds};
-use crate::workloads::shows_ready;
 use crate::world::{Actor, Deletion, World};
 
 /// Time that a workload takes to shut down.
@@ -20,8 +18,6 @@ const SHUTDOWN: Seconds = 4;
 const POD_GC_DELAY: Seconds = 60;
 /// Time from a boot until its workloads restart. Until then, their status is that of the last boot.
 const RESTART: Seconds = 6;
-/// Time for which a DaemonSet looks fine on an image that breaks it.
-const CRASH_AFTER: Seconds = 4;
 
 /// Whether a container works.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,7 +64,6 @@ impl World {
             previous_message: None,
             image_id: String::new(),
             has_sidecar: purpose == Purpose::Command && self.has_fault(Fault::SidecarInjected),
-            profile: None,
             replica: None,
             pin: None,
             is_ready: false,
@@ -121,7 +116,7 @@ impl World {
     /// Ready.
     fn mark_not_ready_with_node(&mut self, pod: Object, node: &str) -> Object {
         let is_workload = self.pods[pod.name()].purpose == Purpose::Workload;
-        let is_wrong = is_workload && shows_ready(&pod) && !self.node_is_ready(node);
+        let is_wrong = is_workload && pod.is_ready() && !self.node_is_ready(node);
         if !is_wrong || self.api_up_since.is_none() {
             return pod;
         }
@@ -136,21 +131,9 @@ impl World {
     /// Finds out whether a Pod works.
     fn probe(&mut self, pod: &Object) {
         let state = &self.pods[pod.name()];
-        let probe = match (&state.run, state.profile, state.replica) {
-            (&Run::Running { since }, Some(profile), _) => {
-                let is_broken = profile == Profile::Daemon
-                    && self.suffers_from(&state.node, Setting::ImageBreaksDaemon);
-                match profile.startup() {
-                    None => Probe::Crashed,
-                    Some(_) if is_broken && self.is_due(since + CRASH_AFTER) => Probe::Crashed,
-                    Some(startup) if self.is_due(since + startup) => Probe::Ready,
-                    Some(_) => Probe::NotReady,
-                }
-            }
-            (&Run::Running { since }, _, Some(replica)) => {
-                self.probe_replica(replica, state, since)
-            }
-            (Run::Running { .. }, None, None) => Probe::Ready,
+        let probe = match (&state.run, state.replica) {
+            (&Run::Running { since }, Some(replica)) => self.probe_replica(replica, state, since),
+            (Run::Running { .. }, None) => Probe::Ready,
             _ => Probe::NotReady,
         };
         let crash_loop = self.crash_loop(state);

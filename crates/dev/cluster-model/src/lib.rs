@@ -11,7 +11,8 @@
 //! ```
 //!
 //! A [`Scenario`] disrupts one operation among a few fixed workloads. A [`Cluster`] is generated
-//! from a catalog of what users run, and its upgrades are compared with `kubectl drain`.
+//! from a catalog of what users run, and its upgrades are compared with `kubectl drain`. The
+//! module `apps` runs the workloads of both.
 //!
 //! `docs/decisions/cluster-model.md` explains how to run and extend it.
 
@@ -34,6 +35,7 @@ mod guarantees;
 mod jobs;
 mod kubelet;
 mod machines;
+mod profile;
 mod registry;
 mod run;
 mod scenario;
@@ -47,7 +49,6 @@ mod table;
 mod time;
 mod transition;
 mod watchdog;
-mod workloads;
 mod world;
 
 pub use comparison::{

@@ -280,6 +280,11 @@ impl Scenario {
         }
     }
 
+    /// Returns `true` for a generated cluster, whose workloads come from the catalog.
+    pub(crate) fn is_generated(&self) -> bool {
+        matches!(self.shape, Shape::Generated { .. })
+    }
+
     /// Returns `true` if the scenario has several disturbances, as the random scenarios do.
     pub(crate) fn is_combined(&self) -> bool {
         self.events.len() > 1

@@ -427,7 +427,6 @@ impl World {
         };
         self.pods.get_mut(pod.name()).unwrap().was_evicted = true;
         self.delete(Kind::Pod, pod, how, actor);
-        self.update_pdbs();
         self.publish_pdbs();
     }
 

@@ -2,8 +2,9 @@
 
 use strum::VariantArray;
 
+use crate::profile::Profile;
+use crate::state::app::Startup;
 use crate::state::processes::Controller;
-use crate::state::workload::Profile;
 
 /// Longer than every timeout of a scenario.
 const CLOCK_ERROR: i64 = 900;
@@ -136,6 +137,6 @@ impl Setting {
     pub(crate) fn is_slow(self) -> bool {
         self.workloads(&[""])
             .iter()
-            .any(|(profile, _)| profile.startup() > Some(0))
+            .any(|(profile, _)| profile.startup() == Startup::Slow)
     }
 }

@@ -9,4 +9,3 @@ pub(crate) mod pod;
 pub(crate) mod processes;
 pub(crate) mod request;
 pub(crate) mod watch;
-pub(crate) mod workload;

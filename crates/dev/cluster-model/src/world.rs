@@ -15,7 +15,6 @@ use crate::state::machine::Machine;
 use crate::state::pod::PodState;
 use crate::state::processes::Processes;
 use crate::state::watch::Watch;
-use crate::state::workload::Workload;
 use crate::store::{Kind, Object, Store, text};
 use crate::time::{Seconds, timestamp};
 
@@ -48,7 +47,6 @@ pub(crate) struct World {
     pub(crate) machines: BTreeMap<String, Machine>,
     /// What really happens in each Pod, by name. The API may show it later, or never.
     pub(crate) pods: BTreeMap<String, PodState>,
-    pub(crate) workloads: Vec<Workload>,
     pub(crate) apps: Apps,
     /// How often the tags of the registry have moved to a new digest.
     pub(crate) tag_moves: u32,
@@ -87,7 +85,6 @@ impl World {
             watches: Vec::new(),
             machines: BTreeMap::new(),
             pods: BTreeMap::new(),
-            workloads: Vec::new(),
             apps: Apps::default(),
             tag_moves: 0,
             faults: Faults::default(),
@@ -123,7 +120,6 @@ impl World {
                 self.run_job_controller();
             }
             self.run_garbage_collector();
-            self.run_workloads();
             self.run_apps();
         }
         self.observe_machines();

@@ -4,10 +4,13 @@ use crate::kubelet::Probe;
 use crate::scenario::NEW_IMAGE;
 use crate::state::app::{BrokenPods, Function, Harm, Replica, Startup, Storage};
 use crate::state::pod::{CrashLoop, Exit, LostRun, PodState, Run};
-use crate::state::workload::SLOW_START;
 use crate::time::Seconds;
 use crate::world::World;
 
+/// Time that a slow workload takes to become Ready. This is longer than the upgrade of a worker.
+const SLOW_START: Seconds = 35;
+/// Time for which a container with [`Harm::BrieflyReady`] works.
+const BRIEFLY: Seconds = 4;
 /// How long a Job or a CI runner runs.
 const WORK_DURATION: Seconds = 150;
 /// Time after which a broken container exits.
@@ -28,7 +31,7 @@ impl World {
     pub(crate) fn harm_on(&self, replica: Replica, node: &str) -> Option<Harm> {
         self.apps.all[replica.app].harm.filter(|harm| match harm {
             Harm::BadTemplate => replica.revision == 1,
-            Harm::Crash | Harm::LateCrash | Harm::NoMount | Harm::NoDevice => {
+            Harm::Crash | Harm::LateCrash | Harm::BrieflyReady | Harm::NoMount | Harm::NoDevice => {
                 self.machines[node].booted.image == NEW_IMAGE
             }
         })
@@ -60,14 +63,18 @@ impl World {
         } else {
             Probe::NotReady
         };
-        if self.harm_on(replica, &pod.node) == Some(Harm::LateCrash) {
+        let harm = self.harm_on(replica, &pod.node);
+        if harm == Some(Harm::BrieflyReady) && !self.is_due(since + BRIEFLY) {
+            return Probe::Ready;
+        }
+        if harm == Some(Harm::LateCrash) {
             return match self.crash_loop(pod) {
                 Some(crash_loop) if !self.is_due(crash_loop.restart) => broken,
                 _ => Probe::Ready,
             };
         }
         let duration = match app.startup {
-            _ if self.harm_on(replica, &pod.node).is_some() => return broken,
+            _ if harm.is_some() => return broken,
             Startup::Never => return broken,
             // The initial Pods started long before the scenario, so they need no startup time.
             _ if since == 0 || pod.is_ready => return Probe::Ready,

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::containers::CRASHED;
 use super::{Member, objects};
 use crate::scenario::OLD_IMAGE;
-use crate::state::app::{Change, Function, Owner, Replica};
+use crate::state::app::{Change, Feature, Function, Owner, Replica};
 use crate::state::pod::Run;
 use crate::store::{Kind, Object};
 use crate::time::Seconds;
@@ -51,6 +51,7 @@ impl World {
                     self.scale_pods(app, revision, replicas, &members);
                 }
             }
+            Owner::Nobody => {}
             Owner::Job => {
                 let is_done = members
                     .iter()
@@ -62,7 +63,12 @@ impl World {
                 self.replace_ordinals(app, &members);
             }
             Owner::DaemonSet => {
-                self.publish_controller(app, Kind::DaemonSet, 0, replicas);
+                if replicas == 0 {
+                    let name = self.apps.all[app].name.clone();
+                    self.discard(Kind::DaemonSet, &name);
+                } else {
+                    self.publish_controller(app, Kind::DaemonSet, 0, replicas);
+                }
                 self.replace_ordinals(app, &members);
             }
             Owner::Custom(_)
@@ -141,20 +147,19 @@ impl World {
             self.discard(Kind::Pod, member.pod.name());
         }
         for _ in active.len()..replicas {
-            self.request_member(
-                Replica {
-                    app,
-                    ordinal: 0,
-                    revision,
-                },
-                None,
-            );
+            self.request_member(Replica {
+                app,
+                ordinal: 0,
+                revision,
+            });
         }
     }
 
     /// Keeps one Pod for each ordinal. A replacement is created only when the previous Pod is gone.
     fn replace_ordinals(&mut self, app: usize, members: &[Member]) {
         let owner = self.apps.all[app].owner;
+        let is_ordered = owner == Owner::StatefulSet
+            && self.apps.all[app].feature != Some(Feature::ParallelStart);
         for (ordinal, node) in self.apps.all[app].nodes.clone().into_iter().enumerate() {
             let replica = Replica {
                 app,
@@ -181,12 +186,9 @@ impl World {
                 (Some(_), _) => {}
                 (None, _) if !is_wanted => {}
                 (None, Owner::NodeProcess(_)) if self.is_cordoned(node) => {}
-                (None, Owner::NodeProcess(_) | Owner::DaemonSet) => {
-                    self.request_member(replica, Some(node));
-                }
-                (None, _) => self.request_member(replica, None),
+                (None, _) => self.request_member(replica),
             }
-            if owner == Owner::StatefulSet && !member.is_some_and(Member::is_available) {
+            if is_ordered && !member.is_some_and(Member::is_available) {
                 return;
             }
         }
@@ -200,8 +202,11 @@ impl World {
         }
     }
 
-    fn request_member(&mut self, replica: Replica, node: Option<&str>) {
-        if !self.is_webhook_down(self.apps.all[replica.app].namespace) {
+    fn request_member(&mut self, replica: Replica) {
+        let app = &self.apps.all[replica.app];
+        let node = app.bypasses_scheduler().then(|| app.nodes[replica.ordinal]);
+        let is_node_gone = node.is_some_and(|node| self.node(node).is_none());
+        if !is_node_gone && !self.is_webhook_down(app.namespace) {
             self.create_member(replica, node);
         }
     }

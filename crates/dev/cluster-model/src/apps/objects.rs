@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::machines::CONTROL_PLANE;
 use crate::state::app::{
-    App, Function, Owner, Pdb, PdbLimit, Placement, Replica, Storage, UnhealthyPods,
+    App, Feature, Function, Owner, Pdb, PdbLimit, Placement, Replica, Storage, UnhealthyPods,
 };
 use crate::store::Kind;
 
@@ -36,12 +36,18 @@ fn template(app: &App, ordinal: usize, revision: usize) -> Value {
     if !app.owner.restarts_containers() {
         spec["restartPolicy"] = json!("Never");
     }
-    if app.function == Function::Addon {
+    let is_addon = app.function == Function::Addon;
+    if is_addon || app.feature == Some(Feature::Critical) {
         spec["priorityClassName"] = json!("system-cluster-critical");
+    }
+    if is_addon || app.feature == Some(Feature::ToleratesControlPlane) {
         spec["tolerations"] = json!([{"key": CONTROL_PLANE, "operator": "Exists"}]);
+    } else if app.feature == Some(Feature::ToleratesAll) {
+        spec["tolerations"] = json!([{"operator": "Exists"}]);
     }
     match app.placement {
-        Placement::Anywhere => {}
+        Placement::Anywhere | Placement::Packed => {}
+        Placement::NodeName => spec["nodeName"] = json!(app.nodes[0]),
         // These Pods are bound only by their `nodeName`.
         Placement::OneNode if matches!(app.owner, Owner::NodeProcess(_)) => {}
         Placement::OneNode => spec["nodeSelector"] = json!({HOSTNAME: app.nodes[0]}),
@@ -64,14 +70,15 @@ pub(super) fn pod(app: &App, replica: Replica, serial: usize) -> Value {
     let stable = format!("{}-{}", app.name, replica.ordinal);
     let unique = format!("{}-{serial}", app.name);
     let set = replica_set_name(app, replica.revision);
-    let (name, kind, owner) = match app.owner {
-        Owner::Deployment => (&unique, ("apps/v1", "ReplicaSet"), &set),
-        Owner::StatefulSet => (&stable, ("apps/v1", "StatefulSet"), &app.name),
-        Owner::DaemonSet => (&unique, ("apps/v1", "DaemonSet"), &app.name),
-        Owner::Job => (&unique, ("batch/v1", "Job"), &app.name),
-        Owner::Custom(kind) | Owner::NodeProcess(kind) => (&stable, kind, &app.name),
-        Owner::VirtualMachine(kind) => (&unique, kind, &app.name),
-        Owner::Ephemeral(kind) => (&unique, kind, &unique),
+    let (name, owner) = match app.owner {
+        Owner::Nobody => (&unique, None),
+        Owner::Deployment => (&unique, Some((("apps/v1", "ReplicaSet"), &set))),
+        Owner::StatefulSet => (&stable, Some((("apps/v1", "StatefulSet"), &app.name))),
+        Owner::DaemonSet => (&unique, Some((("apps/v1", "DaemonSet"), &app.name))),
+        Owner::Job => (&unique, Some((("batch/v1", "Job"), &app.name))),
+        Owner::Custom(kind) | Owner::NodeProcess(kind) => (&stable, Some((kind, &app.name))),
+        Owner::VirtualMachine(kind) => (&unique, Some((kind, &app.name))),
+        Owner::Ephemeral(kind) => (&unique, Some((kind, &unique))),
     };
     let mut pod = template(app, replica.ordinal, replica.revision);
     pod["apiVersion"] = json!("v1");
@@ -79,7 +86,12 @@ pub(super) fn pod(app: &App, replica: Replica, serial: usize) -> Value {
     let metadata = &mut pod["metadata"];
     metadata["name"] = json!(name);
     metadata["namespace"] = json!(app.namespace);
-    metadata["ownerReferences"] = owner_references(kind, owner);
+    if let Some((kind, owner)) = owner {
+        metadata["ownerReferences"] = owner_references(kind, owner);
+    }
+    if app.feature == Some(Feature::StuckFinalizer) && serial == 0 {
+        metadata["finalizers"] = json!(["example.com/stuck"]);
+    }
     if app.owner == Owner::Deployment {
         metadata["labels"]["pod-template-hash"] = json!(format!("r{}", replica.revision));
     }
@@ -102,6 +114,9 @@ pub(super) fn controller(app: &App, kind: Kind, revision: usize, replicas: usize
     if kind == Kind::ReplicaSet {
         owner["metadata"]["ownerReferences"] =
             owner_references(("apps/v1", "Deployment"), &app.name);
+    }
+    if app.feature == Some(Feature::ParallelStart) {
+        owner["spec"]["podManagementPolicy"] = json!("Parallel");
     }
     if kind == Kind::StatefulSet && app.pvc_name(0).is_some() {
         owner["spec"]["template"]["spec"]["volumes"] = json!([]);

@@ -10,9 +10,19 @@ use crate::world::World;
 
 pub(crate) struct PdbStatus {
     pub(crate) members: Vec<Member>,
-    expected: usize,
+    pub(crate) expected: usize,
     pub(crate) desired: usize,
     healthy: usize,
+}
+
+impl PdbStatus {
+    /// Returns the Pods that the PDB covers, and that are neither finished nor terminating.
+    pub(crate) fn pods(&self) -> impl Iterator<Item = &Object> {
+        self.members
+            .iter()
+            .filter(|member| member.is_active())
+            .map(|member| &member.pod)
+    }
 }
 
 impl World {
@@ -97,8 +107,8 @@ impl World {
         }
     }
 
-    /// Returns `true` if the Eviction API would evict this Pod of an application.
-    pub(crate) fn pdbs_allow_eviction_of_replica(&self, pod: &Object) -> bool {
+    /// Returns `true` if the Eviction API would evict this Pod.
+    pub(crate) fn pdb_allows_eviction(&self, pod: &Object) -> bool {
         let Some(replica) = self.pods[pod.name()].replica else {
             return true;
         };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::{Member, objects};
+use super::{Member, objects, tolerates_cordon};
 use crate::machines::{is_cordoned, is_ready};
 use crate::state::app::{Harm, Placement, Replica, Storage};
 use crate::state::pod::Run;
@@ -12,27 +12,14 @@ use crate::store::{Kind, Object};
 use crate::world::{Actor, World};
 
 impl World {
-    /// Binds each pending Pod to the node with the fewest Pods of its application. A tie goes to
-    /// the first node by name, starting from the application's [`World::home`] and wrapping around.
+    /// Binds each pending Pod to a node, or says in its status why none fits.
     pub(super) fn schedule_members(&mut self, app: usize) {
         for member in self
             .members(app)
             .iter()
             .filter(|member| member.node().is_empty())
         {
-            let best = self
-                .store
-                .list(Kind::Node)
-                .into_iter()
-                .filter(|node| self.rejection(member, node).is_none())
-                .min_by_key(|node| {
-                    let siblings = self
-                        .replicas_on(node.name())
-                        .filter(|replica| replica.app == app)
-                        .count();
-                    (siblings, node.name() < self.home(app))
-                });
-            if let Some(node) = best {
+            if let Some(node) = self.best_node(member) {
                 let name = member.pod.name();
                 self.log(format!("{name} is scheduled on {}", node.name()));
                 let state = self.pods.get_mut(name).unwrap();
@@ -54,6 +41,33 @@ impl World {
         }
     }
 
+    /// Returns the node with the fewest Pods of the application, unless they are packed. A tie goes
+    /// to the first node by name, starting from [`World::home`] and wrapping around.
+    fn best_node(&self, member: &Member) -> Option<Object> {
+        let app = member.replica.app;
+        let candidates = self
+            .store
+            .list(Kind::Node)
+            .into_iter()
+            .filter(|node| self.rejection(member, node).is_none());
+        if self.apps.all[app].placement == Placement::Packed {
+            return candidates.max_by_key(|node| node.name() == self.home(app));
+        }
+        candidates.min_by_key(|node| {
+            let siblings = self
+                .replicas_on(node.name())
+                .filter(|replica| replica.app == app)
+                .count();
+            (siblings, node.name() < self.home(app))
+        })
+    }
+
+    /// Returns `true` if the taints of a node and the Pod's volume or template let it run there.
+    pub(crate) fn can_run_on(&self, pod: &Object, node: &str) -> bool {
+        self.pods[pod.name()].pin.is_none_or(|pin| pin == node)
+            && (!self.machines[node].is_tainted || pod["spec"]["tolerations"].is_array())
+    }
+
     /// Returns the scheduler's message for a Pod that fits no node.
     fn explain_pending(&self, member: &Member) -> String {
         let nodes = self.store.list(Kind::Node);
@@ -72,7 +86,7 @@ impl World {
         )
     }
 
-    fn replicas_on(&self, node: &str) -> impl Iterator<Item = Replica> {
+    pub(crate) fn replicas_on(&self, node: &str) -> impl Iterator<Item = Replica> {
         self.pods
             .values()
             .filter(move |pod| pod.node == node && !pod.has_finished())
@@ -86,7 +100,9 @@ impl World {
         let app = &self.apps.all[replica.app];
         let is_large = |other: &Replica| self.apps.all[other.app].placement == Placement::Large;
         Some(match app.placement {
-            _ if is_cordoned(node) => "node(s) were unschedulable",
+            _ if is_cordoned(node) && !tolerates_cordon(&member.pod) => {
+                "node(s) were unschedulable"
+            }
             _ if app.pin(replica.ordinal).is_some_and(|pin| pin != name) => {
                 "node(s) didn't match Pod's node affinity/selector"
             }

@@ -90,8 +90,7 @@ impl World {
         }
         let broken = self.broken_members(index);
         let is_held = broken.iter().any(|member| {
-            self.has_drain_timed_out(member.node())
-                && !self.pdbs_allow_eviction_of_replica(&member.pod)
+            self.has_drain_timed_out(member.node()) && !self.pdb_allows_eviction(&member.pod)
         });
         if broken.is_empty() {
             None

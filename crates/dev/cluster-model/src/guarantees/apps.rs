@@ -25,6 +25,9 @@ impl World {
     }
 
     pub(crate) fn observe_apps(&mut self) {
+        if !self.scenario.is_generated() {
+            return;
+        }
         for app in 0..self.apps.all.len() {
             let serves = self.serving_replicas(app) > 0;
             track(&mut self.apps.scales[app].serving_since, serves, self.now);

@@ -37,7 +37,9 @@ impl World {
         }
         self.check_needed(operation, node, "rebooted");
         self.check_kept_pods_are_named(operation, node);
-        self.check_apps_at_reboot(node);
+        if self.scenario.is_generated() {
+            self.check_apps_at_reboot(node);
+        }
         self.note_restarts(operation, node);
     }
 

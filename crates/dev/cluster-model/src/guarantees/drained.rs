@@ -2,15 +2,15 @@
 
 use api_types::nodeop::DrainOptions;
 
+use crate::apps::tolerates_cordon;
 use crate::disturbance::SHORT_OUTAGE;
 use crate::machines::{claimant, is_cordoned, is_ready};
+use crate::state::app::Placement;
 use crate::state::history::{Action, track};
 use crate::state::machine::Power;
 use crate::state::pod::Purpose;
 use crate::state::processes::Controller;
-use crate::state::workload::Profile;
 use crate::store::{Kind, Object, text};
-use crate::workloads::{shows_ready, tolerates_cordon};
 use crate::world::World;
 
 /// Returns `true` if the drain options forbid evicting the Pod.
@@ -104,7 +104,10 @@ impl World {
         for pod in self.store.list(Kind::Pod) {
             let state = &self.pods[pod.name()];
             let is_finished = state.has_finished() && !pod.is_terminating();
-            let ignores_cordon = tolerates_cordon(&pod) || state.profile == Some(Profile::Device);
+            let ignores_cordon = tolerates_cordon(&pod)
+                || self
+                    .app_of(state)
+                    .is_some_and(|app| app.placement == Placement::NodeName);
             let has_returned = ignores_cordon && Some(state.created + lag) >= started_at;
             let is_exempt = state.node != node
                 || state.purpose != Purpose::Workload
@@ -115,7 +118,7 @@ impl World {
             if is_exempt || reboots && (is_stuck || is_protected(&pod, &options)) {
                 continue;
             }
-            let is_held_in_vain = !shows_ready(&pod) && !self.pdb_allows_eviction(&pod);
+            let is_held_in_vain = !pod.is_ready() && !self.pdb_allows_eviction(&pod);
             if reboots && (is_held_in_vain || !self.fits_elsewhere(&pod, node)) {
                 kept.push(pod.name().to_owned());
                 continue;
@@ -128,7 +131,7 @@ impl World {
             self.violate(class, format!("{} is still on {node}", pod.name()));
         }
         self.history.work(operation, node).kept_pods = kept;
-        if action == Action::Reboot {
+        if action == Action::Reboot && !self.scenario.is_generated() {
             self.check_pdbs(node);
         }
     }

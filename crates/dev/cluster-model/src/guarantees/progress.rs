@@ -196,10 +196,11 @@ impl World {
             state.node.is_empty() && cordon == Some(Cordon::Administrator)
         };
         let is_here = |pod: &Object| self.pods[pod.name()].node == node;
-        self.profiles()
-            .into_iter()
-            .filter_map(|profile| self.pdb(profile))
-            .any(|pdb| pdb.pods.iter().any(is_here) && pdb.pods.iter().any(is_locked_out))
+        self.apps
+            .pdbs
+            .iter()
+            .map(|pdb| self.pdb_status(pdb))
+            .any(|pdb| pdb.pods().any(is_here) && pdb.pods().any(is_locked_out))
     }
 
     /// Compares a node's result with what happened to the machine.

@@ -5,11 +5,11 @@ use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
 use serde_json::Value;
 
 use super::REACTION_TIME;
+use crate::profile::Profile;
 use crate::state::faults::Fault;
 use crate::state::history::{entries, has_failed, is_terminal};
 use crate::state::processes::Controller;
 use crate::state::request::{End, NodeResult, Request, Verification};
-use crate::state::workload::Profile;
 use crate::store::{Kind, Object};
 use crate::time::{Seconds, seconds};
 use crate::world::{Actor, World};
@@ -181,16 +181,17 @@ impl World {
         let now = self.now;
         let specs_since = self.in_effect_until(self.history.request(operation));
         let serving = self
-            .profiles()
-            .into_iter()
-            .filter(|&profile| {
-                let pods = self.pods_of(profile);
+            .fixed_workloads()
+            .filter(|&app| {
+                let pods = self.pods_of(app);
                 !pods.iter().any(|pod| self.may_be_crash_looping(pod, node))
             })
-            .map(|profile| (profile, self.serving(profile)))
+            .map(|app| (app, self.serving_replicas(app)))
             .collect();
         let has_daemon = self
-            .pods_of(Profile::Daemon)
+            .workload(Profile::Daemon)
+            .map(|app| self.pods_of(app))
+            .unwrap_or_default()
             .iter()
             .filter(|pod| !self.may_be_crash_looping(pod, node))
             .any(|pod| self.pods[pod.name()].node == node && self.is_serving(pod));

@@ -3,11 +3,11 @@
 use api_types::names::ANNOTATION_REPLACED;
 
 use super::requests::matches_selector;
+use crate::profile::Profile;
 use crate::setting::Setting;
 use crate::state::history::Action;
 use crate::state::machine::{Power, version};
 use crate::state::request::{NodeResult, Request};
-use crate::state::workload::Profile;
 use crate::store::{Object, text};
 use crate::time::Seconds;
 use crate::world::World;

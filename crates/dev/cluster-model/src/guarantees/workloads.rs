@@ -1,20 +1,31 @@
 //! G9: a reboot respects PDBs, and after a reboot the operator waits for the node's workloads.
+//!
+//! These checks are for the table's fixed workloads, which nothing but the script disturbs.
+//! Generated clusters have rollouts and full nodes, so `apps` and `comparison` judge them.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use super::REACTION_TIME;
 use crate::machines::{claimant, is_ready};
+use crate::state::app::{Feature, Function, Owner, Replica};
 use crate::state::machine::Power;
-use crate::state::workload::Profile;
 use crate::store::Object;
 use crate::time::{Seconds, seconds};
-use crate::workloads::shows_ready;
 use crate::world::World;
 
 /// The field that limits the waits for workloads, and its default.
 const WORKLOAD_TIMEOUT: (&str, Seconds) = ("/workloadTimeoutSeconds", 600);
 
 impl World {
+    pub(super) fn fixed_workloads(&self) -> Range<usize> {
+        if self.scenario.is_generated() {
+            0..0
+        } else {
+            0..self.apps.all.len()
+        }
+    }
+
     fn workload_timeout(&self, operation: &str, node: &str) -> Seconds {
         let (field, default) = WORKLOAD_TIMEOUT;
         let request = self.history.request(operation);
@@ -24,13 +35,11 @@ impl World {
     /// Checks that the reboot of a drained node leaves each PDB the Pods that it requires, unless
     /// no wait could achieve that.
     pub(super) fn check_pdbs(&mut self, node: &str) {
-        for profile in self.profiles() {
-            let Some(pdb) = self.pdb(profile) else {
-                continue;
-            };
+        for wanted in self.apps.pdbs.clone() {
+            let app = &self.apps.all[wanted.apps[0]];
+            let pdb = self.pdb_status(&wanted);
             let (here, elsewhere): (Vec<_>, Vec<_>) = pdb
-                .pods
-                .iter()
+                .pods()
                 .partition(|pod| self.pods[pod.name()].node == node);
             let immovable = here
                 .iter()
@@ -39,16 +48,15 @@ impl World {
             // A volume engine's PDB must hold if there is another node, because only its operator
             // knows when the Pod can be spared.
             let can_hold = pdb.expected >= immovable + pdb.desired
-                || profile == Profile::VolumeEngine && self.machines.len() > 1;
+                || app.function == Function::VolumeEngine && self.machines.len() > 1;
             let left = elsewhere
                 .iter()
-                .filter(|pod| shows_ready(pod) && !self.is_lost_in_reboot(pod))
+                .filter(|pod| pod.is_ready() && !self.is_lost_in_reboot(pod))
                 .count();
             if can_hold && left < pdb.desired && here.iter().any(|pod| self.is_serving(pod)) {
                 let explanation = format!(
                     "{node} reboots under {}, which then has {left} of {} required Pods",
-                    profile.app(),
-                    pdb.desired
+                    app.name, pdb.desired
                 );
                 self.violate("G9 reboot-breaks-budget", explanation);
             }
@@ -73,21 +81,26 @@ impl World {
     /// Checks what an eviction does to the Pod's workload, and to the others on its node.
     pub(super) fn check_disruption(&mut self, operation: &str, pod: &Object) {
         let state = self.pods[pod.name()].clone();
-        let (Some(profile), node) = (state.profile, &state.node) else {
+        let node = &state.node;
+        let Some(Replica { app, .. }) = state.replica else {
             return;
         };
+        if self.scenario.is_generated() {
+            return;
+        }
+        let workload = self.apps.all[app].clone();
         let is_overtaking = self.pods.iter().any(|(name, other)| {
             let is_ending = self.pod(name).is_some_and(|pod| pod.is_terminating());
-            let is_ordinary = other
-                .profile
-                .is_some_and(|theirs| !theirs.is_daemon() && theirs != profile);
+            let is_ordinary = self.app_of(other).is_some_and(|theirs| {
+                theirs.owner != Owner::DaemonSet && theirs.name != workload.name
+            });
             other.node == *node
                 && is_ordinary
                 && other.was_evicted
                 && is_ending
                 && !other.has_finished()
         });
-        if profile == Profile::Critical && is_overtaking {
+        if workload.feature == Some(Feature::Critical) && is_overtaking {
             let explanation = format!("{} goes while other Pods are shutting down", pod.name());
             self.violate("G9 critical-pod-evicted-early", explanation);
         }
@@ -98,9 +111,10 @@ impl World {
             .machines
             .keys()
             .all(|other| other == node || !self.can_run_on(pod, other));
+        let has_pdb = self.apps.pdbs.iter().any(|pdb| pdb.apps.contains(&app));
         // A Pod does not show that its template has a `nodeName`, so the controller may evict such
         // a Pod.
-        if has_no_other_node && profile.pdb().is_none() && !profile.bypasses_scheduler() {
+        if has_no_other_node && !has_pdb && !workload.bypasses_scheduler() {
             let explanation = format!("{} has no PDB, and is down until the uncordon", pod.name());
             self.violate("G9 eviction-with-nowhere-to-go", explanation);
         }
@@ -115,40 +129,37 @@ impl World {
             .workload_timeout(operation, node)
             .min(drain_timeout / 2);
         let is_last = self
-            .pods_of(profile)
+            .pods_of(app)
             .iter()
-            .all(|other| other.uid() == pod.uid() || !shows_ready(other));
-        let has_replicas = self
-            .workload(profile)
-            .is_some_and(|workload| workload.nodes.len() > 1);
+            .all(|other| other.uid() == pod.uid() || !other.is_ready());
+        let has_replicas = self.apps.scales[app].replicas > 1;
         if is_last
             && has_replicas
-            && !attempt.degraded.contains(&profile)
+            && !attempt.degraded.contains(&app)
             && self.fits_elsewhere(pod, node)
             && self.now + REACTION_TIME < attempt.claimed_at + timeout
         {
-            let explanation = format!("{} has no other Ready Pod", profile.app());
+            let explanation = format!("{} has no other Ready Pod", workload.name);
             self.violate("G9 last-ready-pod-evicted", explanation);
         }
-        self.await_workload(operation, node, profile);
+        self.await_workload(operation, node, app);
     }
 
     /// Returns the workloads that show at most one Ready Pod while a node is deleted, or is down
     /// without being claimed.
-    pub(super) fn degraded_by_lost_node(&self) -> BTreeSet<Profile> {
+    pub(super) fn degraded_by_lost_node(&self) -> BTreeSet<usize> {
         let is_any_lost = self.machines.keys().any(|name| {
             self.node(name)
                 .is_none_or(|node| !is_ready(&node) && claimant(&node).is_none())
         });
-        let ready = |profile| {
-            self.pods_of(profile)
+        let ready = |app| {
+            self.pods_of(app)
                 .into_iter()
-                .filter(shows_ready)
+                .filter(Object::is_ready)
                 .count()
         };
-        self.profiles()
-            .into_iter()
-            .filter(|&profile| is_any_lost && ready(profile) <= 1)
+        self.fixed_workloads()
+            .filter(|&app| is_any_lost && ready(app) <= 1)
             .collect()
     }
 
@@ -165,27 +176,26 @@ impl World {
     /// Records the workloads that restart with a node.
     pub(super) fn note_restarts(&mut self, operation: &str, node: &str) {
         self.history.attempt(operation, node).rebooted_at = Some(self.now);
-        for profile in self.profiles() {
+        for app in self.fixed_workloads() {
             let is_hit = self
-                .pods_of(profile)
+                .pods_of(app)
                 .iter()
                 .any(|pod| self.pods[pod.name()].node == node && self.is_serving(pod));
             if is_hit {
-                self.await_workload(operation, node, profile);
+                self.await_workload(operation, node, app);
             }
         }
     }
 
-    fn await_workload(&mut self, operation: &str, node: &str, profile: Profile) {
-        let serving = self.serving(profile);
+    fn await_workload(&mut self, operation: &str, node: &str, app: usize) {
+        let serving = self.serving_replicas(app);
         let attempt = self.history.attempt(operation, node);
-        if matches!(profile.owner(), Some(("apps/v1", _)))
-            && let Some(&before) = attempt.serving_before.get(&profile)
+        if matches!(
+            self.apps.all[app].owner,
+            Owner::Deployment | Owner::StatefulSet | Owner::DaemonSet
+        ) && let Some(&before) = attempt.serving_before.get(&app)
         {
-            attempt
-                .awaited
-                .entry(profile)
-                .or_insert(before.min(serving));
+            attempt.awaited.entry(app).or_insert(before.min(serving));
         }
     }
 
@@ -202,7 +212,7 @@ impl World {
                 .any(|work| work.reboots > 0 && work.boot == machine.boot);
             machine.power != Power::On && !is_rebooted
         });
-        self.is_serving(pod) || shows_ready(pod) && is_down_by_itself
+        self.is_serving(pod) || pod.is_ready() && is_down_by_itself
     }
 
     /// Forgets the workloads that are back, or that now want fewer Pods.
@@ -212,11 +222,9 @@ impl World {
             .values_mut()
             .flat_map(|request| request.nodes.values_mut())
         {
-            attempt.awaited.retain(|&profile, needed| {
-                let wanted = self
-                    .workload(profile)
-                    .map_or(0, |workload| workload.nodes.len());
-                let pods = self.pods_of(profile);
+            attempt.awaited.retain(|&app, needed| {
+                let wanted = self.apps.scales[app].replicas;
+                let pods = self.pods_of(app);
                 pods.iter()
                     .filter(|pod| self.appears_recovered(pod))
                     .count()
@@ -241,18 +249,21 @@ impl World {
                 .nodes
                 .values()
                 .any(|later| later.rebooted_at > attempt.rebooted_at);
-        let is_back_here = |profile| {
-            self.pods_of(profile)
+        let is_back_here = |app| {
+            self.pods_of(app)
                 .iter()
                 .any(|pod| self.pods[pod.name()].node == node && self.is_serving(pod))
         };
         if is_early
-            && let Some(profile) = attempt
+            && let Some(app) = attempt
                 .awaited
                 .keys()
-                .find(|profile| !(is_overtaken && is_back_here(**profile)))
+                .find(|app| !(is_overtaken && is_back_here(**app)))
         {
-            let explanation = format!("{node} succeeds, and {} is not back", profile.app());
+            let explanation = format!(
+                "{node} succeeds, and {} is not back",
+                self.apps.all[*app].name
+            );
             self.violate("G9 success-before-workloads", explanation);
         }
     }

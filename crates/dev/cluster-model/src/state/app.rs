@@ -1,4 +1,4 @@
-//! Applications: the workloads of a generated cluster. The catalog describes each one by its
+//! Applications: the workloads of a cluster. The catalog or a profile describes each one by its
 //! properties, and Kubernetes' controllers in `apps` run it.
 
 use std::collections::BTreeMap;
@@ -28,6 +28,8 @@ pub(crate) enum Owner {
     NodeProcess(CustomKind),
     /// Runs one Pod that never restarts, and replaces that Pod when it exits.
     VirtualMachine(CustomKind),
+    /// The Pod has no controller, and is never replaced.
+    Nobody,
 }
 
 impl Owner {
@@ -51,6 +53,24 @@ pub(crate) enum Placement {
     OneNode,
     /// Each Pod requests one unit of a node's limited capacity.
     Large,
+    /// The template names the node of the first replica, so the Pods ignore a cordon.
+    NodeName,
+    /// The Pods gather on the node of the first replica, or else on the last node.
+    Packed,
+}
+
+/// Something unusual in the manifest of an application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Feature {
+    ToleratesControlPlane,
+    /// The Pods tolerate every taint, including that of a cordon.
+    ToleratesAll,
+    /// The Pods have a `system-*-critical` priority class.
+    Critical,
+    /// The first Pod has a finalizer that nobody removes.
+    StuckFinalizer,
+    /// The StatefulSet has `podManagementPolicy: Parallel`.
+    ParallelStart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,6 +133,10 @@ pub(crate) enum Function {
     Osd,
     /// Cannot start while its database, which is the next application, has no serving primary.
     Client,
+    /// A database whose PDB covers only the primary, and belongs to no custom resource.
+    Patroni,
+    /// Serves the critical Pods on its node, although the API shows no volume of theirs.
+    VolumeEngine,
 }
 
 impl Function {
@@ -163,6 +187,7 @@ pub(crate) struct App {
     pub(crate) nodes: Vec<&'static str>,
     pub(crate) placement: Placement,
     pub(crate) storage: Option<Storage>,
+    pub(crate) feature: Option<Feature>,
     /// The PDB that its user has written.
     pub(crate) pdb: Option<PdbLimit>,
     pub(crate) unhealthy_pods: UnhealthyPods,
@@ -185,6 +210,8 @@ pub(crate) enum Harm {
     Crash,
     /// They are Ready there at once, but exit after half a minute each time.
     LateCrash,
+    /// They are Ready there for a few seconds, and never again.
+    BrieflyReady,
     /// They cannot mount their volume there.
     NoMount,
     /// They are not scheduled there.
@@ -210,11 +237,17 @@ impl App {
         }
     }
 
+    /// Returns `true` if the Pods are created with a `nodeName`.
+    pub(crate) fn bypasses_scheduler(&self) -> bool {
+        matches!(self.owner, Owner::DaemonSet | Owner::NodeProcess(_))
+            || self.placement == Placement::NodeName
+    }
+
     /// Returns the only node on which a replica can run, if there is just one.
     pub(crate) fn pin(&self, ordinal: usize) -> Option<&'static str> {
         let is_pinned = self.placement == Placement::OneNode
             || self.storage == Some(Storage::Local)
-            || self.owner == Owner::DaemonSet;
+            || self.bypasses_scheduler();
         is_pinned.then(|| self.nodes[ordinal])
     }
 }
@@ -271,7 +304,7 @@ pub(crate) enum Shutdown {
     Graceful,
 }
 
-/// The applications of a cluster. The scenarios of the table have none.
+/// The applications of a cluster.
 #[derive(Default)]
 pub(crate) struct Apps {
     pub(crate) all: Vec<App>,

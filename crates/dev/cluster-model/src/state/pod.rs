@@ -4,7 +4,6 @@ use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME};
 use serde_json::{Value, json};
 
 use crate::state::app::Replica;
-use crate::state::workload::Profile;
 use crate::time::{Seconds, local_timestamp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,9 +104,7 @@ pub(crate) struct PodState {
     /// The image that the kubelet has got for the Pod. Empty before it starts.
     pub(crate) image_id: String,
     pub(crate) has_sidecar: bool,
-    /// The workload that it belongs to.
-    pub(crate) profile: Option<Profile>,
-    /// What it is in an application of a generated cluster.
+    /// What it is in its application.
     pub(crate) replica: Option<Replica>,
     /// The only node on which it can run.
     pub(crate) pin: Option<&'static str>,

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::state::workload::Profile;
 use crate::store::{Object, text};
 use crate::time::Seconds;
 
@@ -36,7 +35,7 @@ pub(crate) struct End {
     pub(crate) is_success: bool,
 }
 
-/// What one request has done to one node.
+/// What one request has done to one node. A workload is an index into the applications.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Attempt {
     /// The latest claim.
@@ -45,12 +44,12 @@ pub(crate) struct Attempt {
     /// edit may finish with the old spec.
     pub(crate) specs_since: Seconds,
     /// The number of Pods that each workload had serving at the claim.
-    pub(crate) serving_before: BTreeMap<Profile, usize>,
+    pub(crate) serving_before: BTreeMap<usize, usize>,
     /// The workloads with only one Ready Pod at the claim, while a node was lost. G9 treats them as
     /// single replicas.
-    pub(crate) degraded: BTreeSet<Profile>,
+    pub(crate) degraded: BTreeSet<usize>,
     /// Maps each workload that was disrupted and is not back to the number of Pods that it needs.
-    pub(crate) awaited: BTreeMap<Profile, usize>,
+    pub(crate) awaited: BTreeMap<usize, usize>,
     /// The DaemonSet was serving on the node at any claim.
     pub(crate) had_daemon: bool,
     /// The boot in which an image was written.
