@@ -58,7 +58,7 @@ pub use comparison::{
 pub use ending::{Ending, MachineEnding};
 pub use run::{Controllers, Process};
 pub use scenario::Scenario;
-pub use search::{Finding, SearchResult, in_parallel, search, shrink};
+pub use search::{Finding, Judgment, SearchResult, in_parallel, search, shrink};
 pub use state::history::Violation;
 pub use state::processes::Controller;
 pub use table::{Coverage, random, rollback_table, table};

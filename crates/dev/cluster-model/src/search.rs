@@ -18,6 +18,17 @@ const STACK_BYTES: usize = 64 << 20;
 /// Lines of a story that are printed, counted from the violation.
 const MAX_LINES: usize = 120;
 
+/// What a [`search`] does with a violation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Judgment {
+    /// Keeps it apart, so that its story cannot hide another case of its class.
+    Excuse,
+    /// Reports it.
+    Report,
+    /// Reports it, and starts no further scenario.
+    ReportAndStop,
+}
+
 /// A class of violation, with the simplest scenario that shows it.
 #[derive(Clone, Debug)]
 pub struct Finding {
@@ -25,15 +36,23 @@ pub struct Finding {
     pub violation: Violation,
     /// The names of all scenarios that show the class.
     pub cases: Vec<String>,
+    /// Whether the class is excused in these scenarios.
+    pub is_excused: bool,
     scenario: Scenario,
     story: Vec<(u64, String)>,
 }
 
 impl Finding {
-    fn new(scenario: &Scenario, outcome: &Outcome, violation: &Violation) -> Self {
+    fn new(
+        scenario: &Scenario,
+        outcome: &Outcome,
+        violation: &Violation,
+        judgment: Judgment,
+    ) -> Self {
         Self {
             violation: violation.clone(),
             cases: Vec::new(),
+            is_excused: judgment == Judgment::Excuse,
             scenario: scenario.clone(),
             story: outcome.story[..violation.story_length].to_vec(),
         }
@@ -61,7 +80,7 @@ impl fmt::Display for Finding {
 /// What a [`search`] has observed.
 #[derive(Debug)]
 pub struct SearchResult {
-    /// One finding for each class of violation.
+    /// One finding for each class of violation, and another one for its excused cases.
     pub findings: Vec<Finding>,
     /// Each transition in a case of the table, with the names of these cases. Random scenarios are
     /// left out, because they depend on the seed.
@@ -91,15 +110,14 @@ pub fn in_parallel<I: Sync, O: Send>(inputs: &[I], map: impl Fn(&I) -> O + Sync)
     outputs.into_inner().into_values().collect()
 }
 
-/// Runs the scenarios on all CPUs. Starts no further scenario after a violation for which `stops`
-/// returns `true`.
+/// Runs the scenarios on all CPUs. `judge` gets the class and the scenario of each violation.
 pub fn search(
     scenarios: &[Scenario],
     controllers: Controllers,
-    stops: impl Fn(&Violation) -> bool + Sync,
+    judge: impl Fn(&str, &str) -> Judgment + Sync,
 ) -> SearchResult {
     let next = AtomicUsize::new(0);
-    let findings = Mutex::new(BTreeMap::<String, Finding>::new());
+    let findings = Mutex::new(BTreeMap::<(String, bool), Finding>::new());
     let transitions = Mutex::new(BTreeMap::<Transition, BTreeSet<String>>::new());
     let work = || {
         while let Some(scenario) = scenarios.get(next.fetch_add(1, Ordering::Relaxed)) {
@@ -114,9 +132,10 @@ pub fn search(
                 }
             }
             for violation in &outcome.violations {
-                let new = Finding::new(scenario, &outcome, violation);
+                let judgment = judge(&violation.class, &scenario.to_string());
+                let new = Finding::new(scenario, &outcome, violation, judgment);
                 let mut findings = findings.lock();
-                let known = findings.entry(violation.class.clone());
+                let known = findings.entry((violation.class.clone(), new.is_excused));
                 let known = known.or_insert_with(|| new.clone());
                 if known.cases.is_empty() {
                     println!("found {} in {scenario}", violation.class);
@@ -126,7 +145,7 @@ pub fn search(
                     let cases = std::mem::take(&mut known.cases);
                     *known = Finding { cases, ..new };
                 }
-                if stops(violation) {
+                if judgment == Judgment::ReportAndStop {
                     next.store(scenarios.len(), Ordering::Relaxed);
                 }
             }
@@ -144,7 +163,7 @@ pub fn shrink(mut finding: Finding, controllers: Controllers) -> Finding {
     for index in (0..finding.scenario.events.len()).rev() {
         let mut simpler = finding.scenario.clone();
         simpler.events.remove(index);
-        if let Some(found) = search(&[simpler], controllers, |_| false)
+        if let Some(found) = search(&[simpler], controllers, |_, _| Judgment::Report)
             .findings
             .into_iter()
             .find(|found| found.violation.class == finding.violation.class)

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use super::cluster::{Cluster, Defect, Fix};
-use super::known_limit::KnownLimitation;
+use super::remedy::KnownLimitation;
 use super::upgrade::End;
 use crate::run::{Controllers, run_until};
 use crate::scenario::{MAIN, OLD_IMAGE, Operation};

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::known_limit::KnownLimitation;
+use super::remedy::KnownLimitation;
 use crate::catalog::{Entry, is_default};
 use crate::scenario::{NAMESPACE, Operation, Scenario, Shape};
 use crate::setting::Setting;

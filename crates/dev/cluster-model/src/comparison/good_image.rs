@@ -5,8 +5,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::cluster::Cluster;
-use super::known_limit::{KnownLimitation, is_single_and_rolled};
 use super::reference::{Reference, Verdict};
+use super::remedy::{KnownLimitation, is_single_and_rolled};
 use super::upgrade::End;
 use crate::machines::claimant;
 use crate::run::{Controllers, run_until};

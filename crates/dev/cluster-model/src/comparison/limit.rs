@@ -1,7 +1,7 @@
 //! Finds the documented limitation that explains a violation.
 
 use super::cluster::Cluster;
-use super::known_limit::KnownLimitation;
+use super::remedy::KnownLimitation;
 use crate::state::app::{App, Function, Harm, Storage};
 use crate::world::World;
 

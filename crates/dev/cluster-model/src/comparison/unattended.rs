@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::bad_image::DefectKind;
 use super::cluster::{Cluster, Defect};
-use super::known_limit::KnownLimitation;
+use super::remedy::KnownLimitation;
 use super::upgrade::End;
 use crate::run::{Controllers, run_until};
 use crate::scenario::{MAIN, NAMESPACE, OLD_IMAGE};

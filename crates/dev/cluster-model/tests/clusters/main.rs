@@ -6,6 +6,8 @@
 mod controllers;
 #[path = "../guarantees/environment.rs"]
 mod environment;
+#[path = "../guarantees/exception.rs"]
+mod exception;
 mod figures;
 mod tolerance;
 mod unattended;
@@ -16,6 +18,8 @@ use cluster_model::{Cluster, Comparison, Counterexample, compare, in_parallel};
 
 use crate::controllers::controllers;
 use crate::environment::{number, variable};
+use crate::exception::{Exceptions, lines};
+use crate::tolerance::Rate;
 
 /// Half of the default, like the timeout for workloads in these upgrades.
 const POD_START_SECONDS: u32 = 300;
@@ -24,70 +28,57 @@ const POD_START_SECONDS: u32 = 300;
 const REGRESSIONS: &str = include_str!("clusters.txt");
 /// Number of generated clusters, unless `MODEL_CLUSTERS` sets it.
 const SAMPLE: u64 = 40;
-const KNOWN_VIOLATIONS: &str = include_str!("known-violations.txt");
+const EXCEPTIONS: &str = include_str!("exceptions.txt");
 
 struct Case {
     name: String,
     cluster: Cluster,
-    expected: Expected,
+    /// Whether nobody has reviewed the cluster, so that it may meet a coincidence.
+    is_new: bool,
 }
 
-/// The coincidences that a cluster may show.
-enum Expected {
-    /// Exactly these classes.
-    Listed(Vec<String>),
-    /// Any coincidence, as long as few clusters have one. This applies to seeds that nobody has
-    /// reviewed.
-    Rare,
+impl Case {
+    fn from_json(name: String, json: &str) -> Self {
+        Self {
+            name,
+            cluster: json.parse().unwrap(),
+            is_new: false,
+        }
+    }
 }
 
-/// Returns the lines that are neither empty nor comments, with their numbers.
-fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    (1..)
-        .zip(text.lines())
-        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+fn parse(text: &str) -> impl Iterator<Item = Case> {
+    lines(text).map(|(number, json)| Case::from_json(format!("line {number}"), json))
 }
 
-/// Parses lines of the form `[CLASS] [CLASS] JSON`, with any number of classes.
-fn parse(text: &str) -> Vec<Case> {
-    lines(text)
-        .map(|(number, line)| {
-            let (classes, json) = line.split_at(line.find('{').unwrap());
-            let classes = classes.split(['[', ']']).skip(1).step_by(2);
-            Case {
-                name: format!("line {number}"),
-                cluster: json.parse().unwrap(),
-                expected: Expected::Listed(classes.map(str::to_owned).collect()),
-            }
-        })
-        .collect()
-}
-
-fn cases(is_fixed: bool) -> Vec<Case> {
+fn cases(is_fixed: bool, exceptions: &Exceptions) -> Vec<Case> {
     if let Some(lines) = variable("CLUSTER") {
-        return parse(&lines);
+        return parse(&lines).collect();
     }
     let first = number("SEED").unwrap_or(0);
     let generated = |count| {
         (first..first + count).map(|seed| Case {
             name: format!("seed {seed}"),
             cluster: Cluster::generate(seed),
-            expected: if is_fixed {
-                Expected::Listed(Vec::new())
-            } else {
-                Expected::Rare
-            },
+            is_new: !is_fixed,
         })
     };
+    let excused = exceptions
+        .cases()
+        .map(|json| Case::from_json("exception".to_owned(), json));
     match number("CLUSTERS") {
         Some(count) => generated(count).collect(),
-        None => generated(SAMPLE).chain(parse(REGRESSIONS)).collect(),
+        None => generated(SAMPLE)
+            .chain(parse(REGRESSIONS))
+            .chain(excused)
+            .collect(),
     }
 }
 
 /// Returns the findings that fail the run.
 fn failures<'a>(
     results: impl Iterator<Item = (&'a Case, &'a Comparison)>,
+    exceptions: &Exceptions,
 ) -> Vec<&'a Counterexample> {
     let mut failures = Vec::new();
     let mut new_seed_findings = Vec::new();
@@ -95,24 +86,16 @@ fn failures<'a>(
         let (coincidences, others): (Vec<_>, Vec<_>) = comparison
             .counterexamples
             .iter()
-            .filter(|found| {
-                !found.is_limit() && lines(KNOWN_VIOLATIONS).all(|known| known.1 != found.class)
-            })
-            .partition(|found| found.may_be_coincidence());
+            .filter(|found| !exceptions.excuses(&found.class, &found.cluster.to_string()))
+            .partition(|found| case.is_new && found.may_be_coincidence());
         failures.extend(others);
-        match &case.expected {
-            Expected::Listed(classes) => {
-                failures.extend(
-                    coincidences
-                        .into_iter()
-                        .filter(|found| !classes.contains(&found.class)),
-                );
-            }
-            Expected::Rare => new_seed_findings.push(coincidences),
+        if case.is_new {
+            new_seed_findings.push(coincidences);
         }
     }
     let seeds = new_seed_findings.len().try_into().unwrap();
-    let tolerated = tolerance::MEASURED.tolerance(seeds) as usize;
+    let tolerated =
+        Rate::from_exceptions(exceptions).map_or(0, |rate| rate.tolerance(seeds)) as usize;
     let affected = new_seed_findings
         .iter()
         .filter(|findings| !findings.is_empty())
@@ -121,7 +104,7 @@ fn failures<'a>(
         "{affected} of {seeds} new seeds may have met a coincidence, and {tolerated} are tolerated."
     );
     for found in new_seed_findings.into_iter().flatten() {
-        println!("[{}] {}", found.class, found.cluster);
+        println!("{} | {}", found.class, found.cluster);
         failures.extend((affected > tolerated).then_some(found));
     }
     failures
@@ -151,7 +134,8 @@ fn good_image_completes_and_bad_image_stops() {
     let is_fixed = ["CLUSTER", "CLUSTERS", "SEED"]
         .iter()
         .all(|name| variable(name).is_none());
-    let cases = cases(is_fixed);
+    let exceptions = Exceptions::parse(EXCEPTIONS);
+    let cases = cases(is_fixed, &exceptions);
     let comparisons = in_parallel(&cases, |Case { name, cluster, .. }| {
         let comparison = compare(cluster, controllers);
         if variable("LINES").is_some() {
@@ -180,28 +164,13 @@ fn good_image_completes_and_bad_image_stops() {
         Some(prefix) => all()
             .filter(|found| found.class.starts_with(&prefix))
             .collect(),
-        None => failures(results()),
+        None => failures(results(), &exceptions),
     });
-    for (case, comparison) in results() {
-        let Expected::Listed(classes) = &case.expected else {
-            continue;
-        };
-        for class in classes {
-            if comparison
-                .counterexamples
-                .iter()
-                .all(|found| found.class != *class)
-            {
-                report.push(format!("{} no longer shows {class}", case.name));
-            }
-        }
-    }
-    for (_, known) in lines(KNOWN_VIOLATIONS) {
-        if is_fixed && all().all(|found| found.class != known) {
-            report.push(format!(
-                "{known} no longer occurs; remove it from known-violations.txt"
-            ));
-        }
+    if is_fixed {
+        let found: Vec<_> = all()
+            .map(|found| (found.class.as_str(), found.cluster.to_string()))
+            .collect();
+        report.extend(exceptions.outdated(&found));
     }
     assert!(report.is_empty(), "\n{}", report.join("\n"));
     if is_fixed {

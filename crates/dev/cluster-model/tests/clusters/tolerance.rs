@@ -4,6 +4,8 @@
 //! binomial distribution. The tolerance is the smallest number that chance alone exceeds in at most
 //! [`FALSE_ALARMS`] of all runs.
 
+use crate::exception::{Exceptions, Scope};
+
 /// How many seeds of a run had a G6 or G9 coincidence.
 #[derive(Clone, Copy)]
 pub(crate) struct Rate {
@@ -11,20 +13,25 @@ pub(crate) struct Rate {
     seeds: u32,
 }
 
-/// Measured with `MODEL_SEED=115000000 MODEL_CLUSTERS=2000`. A run with new seeds prints its own
-/// numbers. Update these only from such a run, after reading its findings, and never to make a run
-/// pass.
-pub(crate) const MEASURED: Rate = Rate {
-    affected: 6,
-    seeds: 2000,
-};
-
 /// The share of runs that may fail by chance. It is small because the rate itself is only an
 /// estimate: if the true rate is a quarter higher, a nightly run still fails once in 25 times or
 /// less.
 const FALSE_ALARMS: f64 = 0.001;
 
 impl Rate {
+    /// Returns the rate of coincidences that the list accepts.
+    pub(crate) fn from_exceptions(exceptions: &Exceptions) -> Option<Self> {
+        exceptions
+            .0
+            .iter()
+            .find_map(|row| match (row.class, row.scope) {
+                ("coincidence", Scope::NewSeeds { affected, seeds }) => {
+                    Some(Self { affected, seeds })
+                }
+                _ => None,
+            })
+    }
+
     /// Returns how many of these seeds may meet a coincidence.
     pub(crate) fn tolerance(self, seeds: u32) -> u32 {
         let chance = f64::from(self.affected) / f64::from(self.seeds);

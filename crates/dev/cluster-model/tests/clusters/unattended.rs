@@ -6,9 +6,11 @@ use cluster_model::{Cluster, DefectKind, Morning, Release, Rollback, in_parallel
 
 use crate::controllers::controllers;
 use crate::environment::{number, variable};
+use crate::exception::Exceptions;
 
 /// Number of generated clusters, unless `MODEL_CLUSTERS` sets it.
 const SAMPLE: u64 = 10;
+const EXCEPTIONS: &str = include_str!("unattended-exceptions.txt");
 
 /// One upgrade of one cluster.
 struct Night {
@@ -83,30 +85,44 @@ fn figures(nights: &[Night]) -> String {
     text
 }
 
-/// Returns `true` if a broken webhook has rejected the rollback, and the documented remedy works.
-fn is_known_limit(night: &Night, rollback: Rollback) -> bool {
-    // The watchdog needs no Pod, so a webhook does not excuse a node that failed its verification.
-    if night.release != Release::CutsOffApi || !night.morning.is_held_by_webhook {
-        return false;
-    }
+/// Returns `true` if no webhook keeps a node from returning once the upgrade's namespace is exempt.
+fn webhook_remedy_works(night: &Night, rollback: Rollback) -> bool {
     let cluster = Cluster::generate(night.seed).with_exempt_namespace();
     let morning = unattended(&cluster, night.release, rollback, controllers);
     morning.violations.is_empty() && (morning.stranded.is_empty() || morning.is_held_by_pdb)
 }
 
-/// Returns `true` if the night breaks a promise that holds for every cluster.
-fn is_broken(night: &Night, rollback: Rollback) -> bool {
+/// Returns the class of the violation if a failed node has kept an image that it had to leave.
+fn stranding(night: &Night, rollback: Rollback) -> Option<&'static str> {
     let morning = &night.morning;
-    let must_return = match night.release {
-        Release::Good | Release::Defective => false,
-        Release::StartsNoPod => true,
-        // A node on which Pods start passes its verification, so only a rollback takes it back.
-        // That drains the node, and so respects its PDBs.
-        Release::CutsOffApi => rollback == Rollback::OnFailure && !morning.is_held_by_pdb,
-    };
-    !morning.violations.is_empty()
-        || (must_return && !morning.stranded.is_empty() && !is_known_limit(night, rollback))
-        || (night.release == Release::Good && morning.has_completed && morning.max_reboots > 1)
+    if morning.stranded.is_empty() {
+        return None;
+    }
+    match night.release {
+        Release::Good | Release::Defective => None,
+        // The watchdog needs no Pod and no drain, so nothing excuses the node.
+        Release::StartsNoPod => Some("G12 stranded"),
+        // A node on which Pods start may pass its verification, so only a rollback takes it back.
+        _ if rollback == Rollback::Off => None,
+        _ if morning.is_held_by_pdb => Some("G12 stranded-by-pdb"),
+        _ if morning.is_held_by_webhook && webhook_remedy_works(night, rollback) => {
+            Some("G12 stranded-by-webhook")
+        }
+        Release::CutsOffApi => Some("G12 stranded"),
+    }
+}
+
+/// Returns the classes of all violations in a night.
+fn violations(night: &Night, rollback: Rollback) -> impl Iterator<Item = &str> {
+    let morning = &night.morning;
+    let reboots_twice =
+        night.release == Release::Good && morning.has_completed && morning.max_reboots > 1;
+    morning
+        .violations
+        .iter()
+        .map(String::as_str)
+        .chain(stranding(night, rollback))
+        .chain(reboots_twice.then_some("G12 needless-reboot"))
 }
 
 /// The node passes its verification, so its watchdog ends. The image then breaks the only replica
@@ -167,22 +183,27 @@ fn bad_release_undoes_itself() {
     });
     let figures = figures(&nights);
     print!("{figures}");
-    let broken: Vec<String> = nights
-        .iter()
-        .filter(|night| is_broken(night, rollback))
-        .map(|Night { seed, release, morning }| {
-            format!(
-                "MODEL_SEED={seed} MODEL_CLUSTERS=1 MODEL_RELEASE={release:?} MODEL_STORY=1: {:?}, \
-                 stranded: {:?}",
-                morning.violations, morning.stranded
-            )
-        })
-        .collect();
+    let exceptions = Exceptions::parse(EXCEPTIONS);
+    let mut found = Vec::new();
+    let mut broken = Vec::new();
+    for night @ Night { seed, release, .. } in &nights {
+        for class in violations(night, rollback) {
+            let case = format!("{seed}/{release:?}");
+            if !exceptions.excuses(class, &case) {
+                broken.push(format!(
+                    "MODEL_SEED={seed} MODEL_CLUSTERS=1 MODEL_RELEASE={release:?} MODEL_STORY=1: \
+                     {class}"
+                ));
+            }
+            found.push((class, case));
+        }
+    }
     assert!(broken.is_empty(), "\n{}", broken.join("\n"));
     let is_fixed = ["CLUSTERS", "SEED", "ROLLBACK", "RELEASE"]
         .iter()
         .all(|name| variable(name).is_none());
     if is_fixed {
+        assert_eq!(exceptions.outdated(&found), [""; 0]);
         insta::assert_snapshot!("unattended", figures);
     }
 }

@@ -6,20 +6,22 @@
 mod controllers;
 mod diagram;
 mod environment;
+mod exception;
 mod situations;
 
 use std::fmt::Write as _;
 
 use cluster_model::{
-    Coverage, Scenario, SearchResult, Violation, random, rollback_table, search, shrink, table,
+    Coverage, Judgment, Scenario, SearchResult, random, rollback_table, search, shrink, table,
 };
 use controllers::controllers;
 use environment::{number, variable};
+use exception::Exceptions;
 
 /// Shorter than the default, like the other timeouts of the scenarios.
 const POD_START_SECONDS: u32 = 120;
 
-const KNOWN_VIOLATIONS: &str = include_str!("known-violations.txt");
+const EXCEPTIONS: &str = include_str!("exceptions.txt");
 /// Cases of the full table that have shown a bug in a controller, and so run on every change.
 const REGRESSIONS: [&str; 8] = [
     "Reboot/Pair/ControlPlane/Failed+2:Restore",
@@ -31,61 +33,12 @@ const REGRESSIONS: [&str; 8] = [
     "Upgrade/Four/Worker/SlowStart/Starting+0:Protect",
     "Upgrade/Four/Worker/TwoDatabases/Running+2:ChangeImage",
 ];
-/// Cases that meet a documented corner case, each with the class that it has to show. That class
-/// still fails the test in any other case.
-const COINCIDENCES: [(&str, &str); 8] = [
-    // A drained Node is deleted with its record, while a replacement is starting.
-    (
-        "Upgrade/Four/Worker/SlowStart/Failed+2:DeleteNode",
-        "G9 last-ready-pod-evicted",
-    ),
-    // A drained node fails before its command starts, and so keeps no record.
-    (
-        "Upgrade/Four/Worker/SlowStart/Waiting+0:InjectFailingInit",
-        "G9 last-ready-pod-evicted",
-    ),
-    (
-        "Upgrade/Four/Worker/SlowStart/Draining+0:InjectFailingInit",
-        "G9 last-ready-pod-evicted",
-    ),
-    (
-        "Upgrade/Four/Worker/SlowStart/Starting+0:InjectFailingInit",
-        "G9 last-ready-pod-evicted",
-    ),
-    (
-        "Upgrade/Four/Worker/SlowStart/Running+0:InjectFailingInit",
-        "G9 last-ready-pod-evicted",
-    ),
-    // The node is back from a power cut less than two minutes before its fallback is due.
-    (
-        "RollbackUpgrade/Four/Worker/ImageStartsNoPod/RollbackPreflight+0:PowerCut",
-        "G12 wrong-fallback-shown",
-    ),
-    (
-        "RollbackUpgrade/Four/Worker/ImageStartsNoPod/RollbackPreflight+2:PowerCut",
-        "G12 wrong-fallback-shown",
-    ),
-    // A plain command gets its Job in the second in which the upgrade deletes its reboot Pod. That
-    // Pod has never been able to start again.
-    (
-        "RollbackUpgrade/Four/Worker/ImageStartsNoPod/RollbackPreflight+0:SecondCommand",
-        "G5 two-operations-on-one-node",
-    ),
-];
 /// Number of random scenarios, unless `MODEL_TIMES` multiplies it.
 const RANDOM_SCENARIOS: u64 = 60;
 /// Like `RANDOM_SCENARIOS`, for the table of rollbacks.
 const RANDOM_ROLLBACKS: u64 = 10;
 
-/// Returns the classes of the known violations. A trailing `?` marks one that is not always found.
-fn known_violations() -> impl Iterator<Item = &'static str> {
-    KNOWN_VIOLATIONS
-        .lines()
-        .map(|line| line.split('#').next().unwrap().trim())
-        .filter(|class| !class.is_empty())
-}
-
-fn scenarios() -> Vec<Scenario> {
+fn scenarios(exceptions: &Exceptions) -> Vec<Scenario> {
     let coverage = match variable("TABLE").as_deref() {
         Some("full") => Coverage::Full,
         _ => Coverage::Rotating,
@@ -102,10 +55,8 @@ fn scenarios() -> Vec<Scenario> {
     scenarios.extend(seeds.map(|seed| random(&rollbacks, seed)));
     scenarios.extend(rollbacks);
     if coverage == Coverage::Rotating {
-        let mut found = table(controllers, Coverage::Full);
-        found.retain(|case| REGRESSIONS.contains(&case.to_string().as_str()));
-        assert_eq!(found.len(), REGRESSIONS.len());
-        scenarios.extend(found);
+        let named = REGRESSIONS.into_iter().chain(exceptions.cases());
+        scenarios.extend(named.map(|case| case.parse::<Scenario>().unwrap()));
     }
     if let Some(patterns) = variable("CASE") {
         scenarios.retain(|scenario| {
@@ -134,30 +85,28 @@ fn scenarios() -> Vec<Scenario> {
 
 #[test]
 fn guarantees_hold_under_every_disturbance() {
-    let mut scenarios = scenarios();
-    for (case, class) in COINCIDENCES {
-        for known in scenarios.extract_if(.., |scenario| scenario.to_string() == case) {
-            let findings = search(&[known], controllers, |_| false).findings;
-            let classes: Vec<_> = findings
-                .iter()
-                .map(|finding| &finding.violation.class)
-                .collect();
-            assert_eq!(classes, [class], "{case}");
-        }
-    }
+    let exceptions = Exceptions::parse(EXCEPTIONS);
+    let scenarios = scenarios(&exceptions);
     println!("running {} scenarios", scenarios.len());
     let prefix = variable("GUARANTEE");
-    let is_reported = |violation: &Violation| match &prefix {
-        Some(prefix) => violation.class.starts_with(prefix),
-        None => known_violations().all(|known| known.trim_end_matches('?') != violation.class),
+    let is_excused = |class: &str, case: &str| match &prefix {
+        Some(prefix) => !class.starts_with(prefix),
+        None => exceptions.excuses(class, case),
     };
     let fails_fast = variable("FAIL_FAST").is_some();
+    let judge = |class: &str, case: &str| {
+        if is_excused(class, case) {
+            Judgment::Excuse
+        } else if fails_fast {
+            Judgment::ReportAndStop
+        } else {
+            Judgment::Report
+        }
+    };
     let SearchResult {
         findings,
         transitions,
-    } = search(&scenarios, controllers, |found| {
-        fails_fast && is_reported(found)
-    });
+    } = search(&scenarios, controllers, judge);
 
     let mut report = String::new();
     for finding in &findings {
@@ -165,26 +114,27 @@ fn guarantees_hold_under_every_disturbance() {
         let class = &finding.violation.class;
         let cases = finding.cases.len();
         println!("{class}: {cases} cases, such as\n    {examples}");
-        if is_reported(&finding.violation) {
+        if !finding.is_excused {
             writeln!(report, "{}", shrink(finding.clone(), controllers)).unwrap();
         }
     }
     let is_complete = ["CASE", "SHARD", "LIMIT", "FAIL_FAST"]
         .iter()
         .all(|name| variable(name).is_none());
-    for known in known_violations().filter(|known| is_complete && !known.ends_with('?')) {
-        if findings.iter().all(|found| found.violation.class != known) {
-            writeln!(
-                report,
-                "{known} no longer occurs; remove it from known-violations.txt"
-            )
-            .unwrap();
-        }
-    }
     for (transition, cases) in &transitions {
         println!("{transition}: {} cases", cases.len());
     }
     if is_complete {
+        let found: Vec<_> = findings
+            .iter()
+            .flat_map(|finding| {
+                let class = finding.violation.class.as_str();
+                finding.cases.iter().map(move |case| (class, case.clone()))
+            })
+            .collect();
+        for outdated in exceptions.outdated(&found) {
+            writeln!(report, "{outdated}").unwrap();
+        }
         for difference in diagram::differences(&transitions) {
             writeln!(report, "{difference}").unwrap();
         }

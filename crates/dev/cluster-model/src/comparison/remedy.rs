@@ -1,12 +1,12 @@
-//! The documented limitations of the guarantees, and their workarounds.
+//! The workarounds that the model can apply for the documented limitations of the guarantees.
 
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 
 use crate::state::app::{App, Change, Function, Owner, Placement, UnhealthyPods};
 
-/// A case in which `docs/guarantees.md` promises less. It excuses a violation only if its
-/// workaround works.
+/// A case in which `docs/guarantees.md` promises less. A violation gets its class only if its
+/// workaround works. The test's list of exceptions decides whether that class is accepted.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, VariantArray, strum::Display,
 )]
