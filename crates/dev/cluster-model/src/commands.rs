@@ -3,13 +3,13 @@
 
 use api_types::names::{
     AGENT_CONTAINER, ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT, ENV_NODE_IS_NEW,
-    ENV_NODE_RUNS_FAILED_SYSTEM, ENV_VERIFY_TIMEOUT_SECONDS,
+    ENV_NODE_IS_UNVERIFIED, ENV_NODE_RUNS_FAILED_SYSTEM, ENV_VERIFY_TIMEOUT_SECONDS,
 };
 use serde_json::Value;
 
 use crate::setting::Setting;
 use crate::state::faults::Fault;
-use crate::state::machine::{LastUpgrade, System, Watchdog};
+use crate::state::machine::{LastUpgrade, Machine, System, Watchdog};
 use crate::state::pod::{Exit, Purpose};
 use crate::store::{Kind, Object, items, text};
 use crate::time::{START, Seconds};
@@ -62,6 +62,32 @@ fn is_new_node(pod: &Object, options: &Value) -> bool {
         .zip(options["newNodesSince"].as_i64())
         .is_some_and(|(created, since)| created > since)
         || variable(pod, ENV_NODE_IS_NEW).is_some()
+}
+
+/// Makes a machine boot this image next, and keeps the running system as its previous one. If the
+/// machine runs the image from an earlier attempt, both slots stay as they are.
+fn install(machine: &mut Machine, pod: &Object, image: System, request: &str) {
+    let earlier_attempt = machine.last_upgrade.take().filter(|last| {
+        (last.request == request || variable(pod, ENV_NODE_IS_UNVERIFIED).is_some())
+            && last.boot < machine.boot
+            && !machine.runs_passive
+            && machine.booted.is_same(&image)
+    });
+    let runs_failed_system =
+        !machine.runs_passive && variable(pod, ENV_NODE_RUNS_FAILED_SYSTEM).is_some();
+    let (boot, has_previous_failed) = if let Some(last) = earlier_attempt {
+        (last.boot, runs_failed_system && last.has_previous_failed)
+    } else {
+        machine.passive = machine.booted.clone();
+        (machine.boot, runs_failed_system)
+    };
+    machine.active = image;
+    machine.stays_passive = false;
+    machine.last_upgrade = Some(LastUpgrade {
+        request: request.to_owned(),
+        boot,
+        has_previous_failed,
+    });
 }
 
 impl World {
@@ -198,15 +224,10 @@ impl World {
             self.check_image_write(operation, node, &image.image);
             let verify_timeout: Seconds = variable(pod, ENV_VERIFY_TIMEOUT_SECONDS)
                 .map_or(0, |seconds| seconds.parse().unwrap());
+            let before = self.machines[node].passive.clone();
+            install(self.machine(node), pod, image, text(&options["requestId"]));
+            self.check_previous_image_is_kept(node, &before);
             let machine = self.machine(node);
-            machine.passive = machine.booted.clone();
-            machine.active = image;
-            machine.stays_passive = false;
-            machine.last_upgrade = Some(LastUpgrade {
-                request: text(&options["requestId"]).to_owned(),
-                has_previous_failed: !machine.runs_passive
-                    && variable(pod, ENV_NODE_RUNS_FAILED_SYSTEM).is_some(),
-            });
             machine.watchdog = options["fallbackAfterSeconds"]
                 .as_u64()
                 .map(|seconds| Watchdog {

@@ -124,6 +124,12 @@ pub(crate) enum Disturbance {
     AddPullSecret,
     /// The upgrade is retried through its annotation.
     Retry,
+    /// The machine's owner restarts it, and retries the upgrade once it is back.
+    RestartAndRetry,
+    /// Git replaces the upgrade by one with another name and a newer image.
+    Rename,
+    /// Like `Rename`, and the new upgrade waits for its window for longer than the watchdog does.
+    RenameInClosedWindow,
     /// The operation is deleted.
     Delete,
     /// The operation is deleted, and another client's finalizer keeps it for a while.
@@ -272,6 +278,7 @@ impl Disturbance {
             Self::NotReady
                 | Self::PeerNotReady
                 | Self::PowerCut
+                | Self::RestartAndRetry
                 | Self::ShortenTimeouts
                 | Self::RegistryOutage
                 | Self::SlowPull
@@ -283,7 +290,7 @@ impl Disturbance {
     pub(crate) fn may_fail_a_node(self, moment: Moment) -> bool {
         match self {
             // A power cut interrupts the command, which is not repeated.
-            Self::PowerCut => matches!(
+            Self::PowerCut | Self::RestartAndRetry => matches!(
                 moment,
                 Moment::Step(
                     NodeStep::Waiting | NodeStep::Draining | NodeStep::Starting | NodeStep::Running

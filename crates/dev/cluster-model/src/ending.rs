@@ -28,6 +28,8 @@ pub struct Ending {
 pub struct MachineEnding {
     /// The version that it runs. All machines start with `v1`, and upgrades install `v2`.
     pub version: String,
+    /// The version in its passive slot.
+    pub previous_version: String,
     /// The number of its reboots, whatever has caused them.
     pub reboots: u32,
     /// The number of reboots that its watchdog has caused.
@@ -45,6 +47,7 @@ impl Ending {
         let machines = world.machines.iter().map(|(name, machine)| {
             let ending = MachineEnding {
                 version: machine.booted.version().to_owned(),
+                previous_version: machine.passive.version().to_owned(),
                 reboots: machine.boot - 1,
                 fallbacks: world.history.nodes[name].fallbacks,
                 is_cordoned: world.node(name).is_some_and(|node| is_cordoned(&node)),

@@ -186,6 +186,7 @@ impl World {
         if before["status"]["nodeInfo"]["bootID"] != after["status"]["nodeInfo"]["bootID"] {
             record.boot_shown_at = Some(now);
         }
+        self.check_cancelled_fallback(name, actor);
         if is_cordoned(before) != is_cordoned(after) {
             self.check_cordon_change(after, actor);
         }
@@ -205,6 +206,9 @@ impl World {
                 &before["status"]["nodeStatuses"][node]
             });
             let has_moved = old["step"] != entry["step"] || old["phase"] != entry["phase"];
+            if entry["fallback"]["time"].is_string() && self.awaits_verification(node) {
+                self.history.node(node).has_announced_fallback = true;
+            }
             let now = self.now;
             let work = self.history.work(uid, node);
             let is_silent = entry["message"].is_null() && entry["step"].is_string();

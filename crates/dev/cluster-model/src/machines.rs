@@ -152,6 +152,7 @@ impl World {
     }
 
     fn boot(&mut self, name: &str) {
+        self.fall_back_after_second_boot(name);
         let now = self.now;
         let clock_error = self.apps.boot_clock_error;
         let machine = self.machine(name);
@@ -177,6 +178,9 @@ impl World {
         self.history.node(name).boots_of_passive += u32::from(machine.runs_passive);
         let version = machine.booted.version();
         self.log(format!("{name} has booted {version}"));
+        if self.machines[name].runs_passive {
+            self.end_announced_fallback(name);
+        }
         if name == self.operator_node && !self.can_run_operator() {
             self.log("the operator is down");
             self.crash_controllers();

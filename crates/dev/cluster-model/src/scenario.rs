@@ -342,7 +342,11 @@ impl Scenario {
             | D::CrashNodeOpController
             | D::StopUpgradeController => self.operation.is_upgrade(),
             D::RemoveFinalizer => false,
-            D::KeepImage | D::SetRollback => self.operation.arms_watchdog(),
+            D::KeepImage
+            | D::SetRollback
+            | D::RestartAndRetry
+            | D::Rename
+            | D::RenameInClosedWindow => self.operation.arms_watchdog(),
             D::RebootPeer => self.operation.arms_watchdog() && self.peer().is_some(),
             // The CRD lets a drain be enabled only if the operation disrupts without it.
             D::RejectReboot | D::DenyHostPid | D::EnableDrain | D::ShrinkWorkloads => {

@@ -29,10 +29,20 @@ use crate::world::{Actor, Deletion, World};
 const HOLD: Seconds = 100;
 /// Time after which [`Disturbance::IncludeLateNode`] lets its node join.
 const LATE_JOIN: Seconds = 200;
+/// Time from a restart until its owner retries. Any machine is back by then.
+const RETRY_AFTER_RESTART: Seconds = 70;
+/// Time after which the window of [`Disturbance::RenameInClosedWindow`] opens.
+const UNTIL_WINDOW: Seconds = 500;
 const FOREVER: Seconds = 1_000_000;
 const FOREIGN_FINALIZER: &str = "example.com/hold";
 /// Name of the operation that precedes a [`Operation::Repair`] or a [`Operation::NextUpgrade`].
 const EARLIER: &str = "earlier";
+/// Name of the upgrade after a [`Disturbance::Rename`].
+const RENAMED: &str = "renamed";
+
+fn closed_window() -> Value {
+    json!([{"schedule": "0 22 * * *", "duration": "1h"}])
+}
 
 /// Returns an operation as the user has it in Git.
 fn from_git(object: &Object) -> Value {
@@ -217,12 +227,14 @@ impl World {
     fn note_harm(&mut self, disturbance: Disturbance) {
         let (moment, _) = *self.script.reached.last().unwrap();
         let target = Some(self.scenario.target());
-        let interrupts_command = disturbance == Disturbance::PowerCut
-            && self
-                .store
-                .list(Kind::Job)
-                .iter()
-                .any(|job| job.label(LABEL_NODE) == target && !is_finished(job));
+        let interrupts_command = matches!(
+            disturbance,
+            Disturbance::PowerCut | Disturbance::RestartAndRetry
+        ) && self
+            .store
+            .list(Kind::Job)
+            .iter()
+            .any(|job| job.label(LABEL_NODE) == target && !is_finished(job));
         let script = &mut self.script;
         script.delays += usize::from(disturbance.uses_up_time());
         script.may_fail_a_node |=
@@ -338,10 +350,7 @@ impl World {
                 self.hold(kind, MAIN, patches);
             }
             D::CloseWindow => {
-                let values = [
-                    json!([{"schedule": "0 22 * * *", "duration": "1h"}]),
-                    Value::Null,
-                ];
+                let values = [closed_window(), Value::Null];
                 let patches = values.map(|value| spec(json!({"maintenanceWindows": value})));
                 self.hold(kind, MAIN, patches);
             }
@@ -372,6 +381,19 @@ impl World {
                 }
             }
             D::Retry => self.edit(kind, MAIN, &annotation(ANNOTATION_RETRY_NODES, json!("1"))),
+            D::RestartAndRetry => {
+                self.apply(D::PowerCut);
+                self.script
+                    .schedule(D::Retry, self.now + RETRY_AFTER_RESTART);
+            }
+            D::Rename => self.rename_upgrade(json!([])),
+            D::RenameInClosedWindow => {
+                self.rename_upgrade(closed_window());
+                let open = spec(json!({"maintenanceWindows": null}));
+                self.script
+                    .undo
+                    .push((self.now + UNTIL_WINDOW, kind, RENAMED, open));
+            }
             D::Delete => {
                 self.note_user_deletion();
                 self.remove(kind, self.store.get(kind, MAIN));
@@ -458,6 +480,15 @@ impl World {
                 }
             }
         }
+    }
+
+    fn rename_upgrade(&mut self, windows: Value) {
+        let operation = self.scenario.operation;
+        let mut manifest = operation.manifest(RENAMED);
+        manifest["spec"]["image"] = json!(operation.newer_image());
+        manifest["spec"]["maintenanceWindows"] = windows;
+        self.create_operation(Kind::NodeOpUpgrade, manifest);
+        self.apply(Disturbance::Delete);
     }
 
     fn shorten_timeouts(&mut self) {

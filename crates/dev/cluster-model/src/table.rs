@@ -86,6 +86,8 @@ fn is_routine_in_rollback(disturbance: Disturbance) -> bool {
             | D::Pause
             | D::ChangeImage
             | D::Retry
+            | D::RestartAndRetry
+            | D::RenameInClosedWindow
             | D::Delete
             | D::Restore
             | D::LaterUpgrade

@@ -37,6 +37,23 @@ impl World {
             .is_some_and(|node| node.annotation(ANNOTATION_PENDING_VERIFICATION).is_some())
     }
 
+    /// Applies the precaution that the watchdog takes in the second boot of an image: if that boot
+    /// ends too, the next one is of the previous image. The node agent takes it for no rollback.
+    pub(crate) fn fall_back_after_second_boot(&mut self, name: &str) {
+        let machine = self.machine(name);
+        let boot = machine.boot;
+        if !machine.stays_passive
+            && machine
+                .watchdog
+                .take_if(|watchdog| boot >= watchdog.armed_in + 2)
+                .is_some()
+        {
+            machine.select_passive();
+            self.history.node(name).fallbacks += 1;
+            self.log(format!("{name} has restarted twice, and falls back"));
+        }
+    }
+
     fn sighting(&self, name: &str) -> Sighting {
         if self.api_up_since.is_none() {
             return Sighting::Unknown;

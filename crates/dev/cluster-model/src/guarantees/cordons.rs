@@ -97,7 +97,9 @@ impl World {
     pub(crate) fn note_user_deletion(&mut self) {
         self.history.has_user_deletion = true;
         for name in &self.machine_names() {
-            self.permit_uncordon(name);
+            if !self.history.node(name).has_announced_fallback {
+                self.permit_uncordon(name);
+            }
         }
     }
 
@@ -144,7 +146,11 @@ impl World {
             || self.machines[name].power == Power::Dead
             || records().any(|record| is_unobservable(record.entry(name)));
         let has_failure = records().any(|record| record.exists && has_failed(record.entry(name)));
-        if !is_named {
+        // The cordon of a deleted upgrade waits for the fallback, which a dead machine never makes.
+        let awaits_dead_machine = self.history.has_user_deletion
+            && self.history.nodes[name].has_announced_fallback
+            && self.machines[name].power == Power::Dead;
+        if !is_named && !awaits_dead_machine {
             let explanation = format!("{name} stays cordoned, and no status says so");
             self.violate("G4 cordon-not-named", explanation);
         } else if is_only_place {

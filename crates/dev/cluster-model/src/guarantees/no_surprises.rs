@@ -43,6 +43,7 @@ impl World {
 
     /// Checks the moment at which an image is written to the active system.
     pub(crate) fn check_image_write(&mut self, operation: &str, node: &str, image: &str) {
+        self.end_announced_fallback(node);
         let boot = self.machines[node].boot;
         self.history.attempt(operation, node).written_in = Some(boot);
         let written_for = self.history.operations[operation].request.clone();

@@ -2,12 +2,12 @@
 
 use crate::machines::{claimant, is_cordoned};
 use crate::scenario::MAIN;
-use crate::state::history::{Action, entries};
-use crate::state::machine::Power;
+use crate::state::history::{Action, Cordon, entries};
+use crate::state::machine::{Power, System};
 use crate::state::request::NodeResult;
 use crate::store::{Kind, text};
 use crate::time::Seconds;
-use crate::world::World;
+use crate::world::{Actor, World};
 
 /// Time in which the controller has cancelled a fallback. It looks for that every ten seconds, and
 /// may have to retry a request.
@@ -27,8 +27,9 @@ impl World {
             .is_some_and(|node| !is_cordoned(&node) && claimant(&node).is_none());
         let has_upgrade = !self.store.list(Kind::NodeOpUpgrade).is_empty();
         let deleted_at = self.history.requests[MAIN].deleted_at;
+        let is_announced = self.history.nodes[name].has_announced_fallback;
         // The cordon of a deleted upgrade stays for a minute, in case it is created again.
-        if !has_upgrade && is_known(deleted_at.map(|at| at + 60)) {
+        if !has_upgrade && !is_announced && is_known(deleted_at.map(|at| at + 60)) {
             let explanation = format!("{name} falls back, although its upgrade is gone");
             self.violate("G12 fallback-without-upgrade", explanation);
         } else if is_serving && is_known(self.history.nodes[name].uncordoned_by_hand_at) {
@@ -37,6 +38,51 @@ impl World {
         } else if !self.script.may_fail_a_node {
             let explanation = format!("{name} falls back from a good image");
             self.violate("G12 needless-fallback", explanation);
+        }
+    }
+
+    /// Checks after a write to a Node that no deletion has cancelled an announced fallback. G4
+    /// checks that the cordon stays too.
+    pub(super) fn check_cancelled_fallback(&mut self, name: &str, actor: Actor<'_>) {
+        let record = &self.history.nodes[name];
+        if !record.has_announced_fallback || self.has_pending_verification(name) {
+            return;
+        }
+        if matches!(actor, Actor::Operator(_))
+            && self.history.has_user_deletion
+            && record.cordon == Some(Cordon::MarksFailure)
+        {
+            let explanation = format!("{name} keeps the failed image, and nobody has accepted it");
+            self.violate("G12 fallback-cancelled-by-deletion", explanation);
+        }
+        self.end_announced_fallback(name);
+    }
+
+    /// Records that a node waits for no fallback, so that the cordon of a deleted upgrade may go.
+    pub(crate) fn end_announced_fallback(&mut self, name: &str) {
+        let was_announced = std::mem::take(&mut self.history.node(name).has_announced_fallback);
+        if was_announced && self.history.has_user_deletion {
+            self.permit_uncordon(name);
+        }
+    }
+
+    /// Checks that a write has not replaced the `previous` image of a failed node by a second copy
+    /// of the image with which it has failed.
+    pub(crate) fn check_previous_image_is_kept(&mut self, name: &str, previous: &System) {
+        let machine = &self.machines[name];
+        let has_failed = self.history.requests.values().any(|request| {
+            request.names_image(&machine.active.image, 0)
+                && request
+                    .nodes
+                    .get(name)
+                    .is_some_and(|attempt| attempt.needs_verification)
+        });
+        if has_failed
+            && machine.passive.is_same(&machine.active)
+            && !machine.passive.is_same(previous)
+        {
+            let explanation = format!("{name} has lost {}", previous.version());
+            self.violate("G12 failed-image-in-both-slots", explanation);
         }
     }
 

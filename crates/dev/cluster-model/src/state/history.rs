@@ -150,6 +150,8 @@ pub(crate) struct NodeRecord {
     pub(crate) failed_images: BTreeSet<String>,
     /// When an administrator uncordoned it, if no operation has claimed it since.
     pub(crate) uncordoned_by_hand_at: Option<Seconds>,
+    /// Whether a status has given a time for its fallback, and nothing has ended that wait since.
+    pub(crate) has_announced_fallback: bool,
     /// The number of reboots that its watchdog has caused.
     pub(crate) fallbacks: u32,
     pub(crate) boots_of_passive: u32,

@@ -97,6 +97,8 @@ pub(crate) enum Sighting {
 #[derive(Clone, Debug)]
 pub(crate) struct LastUpgrade {
     pub(crate) request: String,
+    /// The boot in which it has written the slots.
+    pub(crate) boot: u32,
     pub(crate) has_previous_failed: bool,
 }
 

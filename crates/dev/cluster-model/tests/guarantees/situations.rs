@@ -141,6 +141,71 @@ mod watchdog {
     }
 
     #[test]
+    fn restart_and_retry_keep_good_image() {
+        let ending = play(&format!(
+            "{WATCHED}/ImageFailsVerification/Failed+30:RestartAndRetry"
+        ));
+        assert_eq!(state(&ending, "w1"), ("v1", 1, true));
+        assert_eq!(ending.machines["w1"].reboots, 3);
+    }
+
+    #[test]
+    fn restarted_node_that_passes_retry_keeps_new_image() {
+        let ending = play(&format!(
+            "{WATCHED}/Rebooting+0:ContainerFails/Failed+30:RestartAndRetry/Failed+300:PowerCut"
+        ));
+        assert_eq!(state(&ending, "w1"), ("v2", 0, false));
+        assert_eq!(ending.machines["w1"].previous_version, "v1");
+    }
+
+    #[test]
+    fn second_restart_falls_back() {
+        let ending = play(&format!(
+            "{WATCHED}/ImageFailsVerification/Failed+30:PowerCut/Failed+90:PowerCut"
+        ));
+        assert_eq!(state(&ending, "w1"), ("v1", 1, true));
+        assert_eq!(ending.machines["w1"].reboots, 3);
+    }
+
+    #[test]
+    fn deletion_keeps_announced_fallback() {
+        for (shape, node, events) in [
+            ("Four/Worker", "w1", "Failed+30:Delete"),
+            ("Four/Worker", "w1", "Failed+30:Retry/Failed+36:Delete"),
+            ("Four/Worker", "w1", "Failed+30:Delete/Failed+60:PowerCut"),
+            ("Single/ControlPlane", "cp1", "Failed+30:Delete"),
+        ] {
+            let ending = play(&format!(
+                "WatchedUpgrade/{shape}/ImageFailsVerification/{events}"
+            ));
+            assert_eq!(state(&ending, node), ("v1", 1, false));
+        }
+    }
+
+    #[test]
+    fn administrator_cancels_fallback_of_deleted_upgrade() {
+        for how in ["Uncordon", "KeepImage"] {
+            let ending = play(&format!(
+                "{WATCHED}/ImageFailsVerification/Failed+2:Delete/Failed+120:{how}"
+            ));
+            assert_eq!(state(&ending, "w1"), ("v2", 0, false));
+        }
+    }
+
+    #[test]
+    fn renamed_upgrade_follows_fallback_or_takes_over() {
+        for (events, fallbacks) in [
+            ("ImageFailsVerification/Failed+30:RenameInClosedWindow", 1),
+            ("ImageStartsNoPod/Failed+2:Rename", 1),
+            ("ImageFailsVerification/Failed+30:Rename", 0),
+            ("Rebooting+5:RenameInClosedWindow", 0),
+        ] {
+            let ending = play(&format!("{WATCHED}/{events}"));
+            assert_eq!(state(&ending, "w1"), ("v3", fallbacks, false));
+        }
+    }
+
+    #[test]
     fn second_server_waits_for_fallback() {
         let ending =
             play("WatchedUpgrade/Servers/ControlPlane/ImageFailsVerification/Failed+2:RebootPeer");
@@ -307,6 +372,17 @@ mod rollback {
         assert_rolled_back(&ending, "w1");
     }
 
+    // A Pod keeps the rollback from its reboot, so the node is not up to date, but runs the image.
+    #[test]
+    fn retry_after_unfinished_rollback_keeps_good_image() {
+        let ending = play(&format!(
+            "{BROKEN}/RollbackRunning+2:UnevictablePod/Finished+5:DisableDrain/Finished+5:Retry"
+        ));
+        assert_rolled_back(&ending, "w1");
+        assert_eq!(ending.machines["w1"].reboots, 3);
+    }
+
+    // The node is verified, so no fallback is pending that its cordon could wait for.
     #[test]
     fn deletion_during_rollback_leaves_no_cordon() {
         let names = ["Preflight", "Draining", "Running", "Rebooting"]
