@@ -1,7 +1,7 @@
 //! Upgrades a generated cluster at night: nobody acts, whatever happens. Reports what is still
 //! broken in the morning.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
@@ -9,6 +9,7 @@ use super::bad_image::DefectKind;
 use super::cluster::{Cluster, Defect};
 use super::remedy::KnownLimitation;
 use super::upgrade::End;
+use crate::machines::claimant;
 use crate::run::{Controllers, run_until};
 use crate::scenario::{MAIN, NAMESPACE, OLD_IMAGE};
 use crate::state::history::{entries, has_failed};
@@ -58,8 +59,11 @@ pub struct Morning {
     pub harmed_later: Vec<String>,
     /// The failed nodes that do not run their previous image.
     pub stranded: Vec<String>,
-    /// Whether there are such nodes, and a PDB forbids the eviction of a Pod on each of them.
+    /// Whether there are such nodes, and a PDB forbids the eviction of a Pod on each of them that
+    /// is not in `left_out`, or did so until the rollback gave up.
     pub is_held_by_pdb: bool,
+    /// The stranded nodes that the rollback never started, because a PDB had failed it elsewhere.
+    pub left_out: Vec<String>,
     /// Whether there are such nodes, and a broken admission webhook rejects the operator's Pods.
     pub is_held_by_webhook: bool,
     /// The highest number of reboots of any machine.
@@ -99,6 +103,8 @@ pub fn unattended(
         "fallbackAfterSeconds": FALLBACK_AFTER, "verifyTimeoutSeconds": VERIFY_TIMEOUT,
     });
     let mut short_at_failure = None;
+    // The uncordon after a failed rollback can open the PDB that has blocked its drain.
+    let mut was_drain_denied = BTreeMap::new();
     let world = run_until(world, controllers, &mut |world| {
         world.request_upgrade_with(cluster, &spec);
         if world.now <= FIRST_OPERATION {
@@ -107,6 +113,12 @@ pub fn unattended(
         if world.last_tick == world.now && short_at_failure.is_none() && world.has_failed_attempt()
         {
             short_at_failure = Some(BTreeSet::from_iter(world.apps_with_missing_pods()));
+        }
+        if world.last_tick == world.now
+            && let Some(node) = world.node_in_rollback()
+        {
+            let is_denied = world.pdb_forbids_drain(&node);
+            was_drain_denied.insert(node, is_denied);
         }
         world.now.is_multiple_of(5) && world.is_morning(cluster)
     });
@@ -136,6 +148,18 @@ pub fn unattended(
         })
         .map(|(name, _)| name.clone())
         .collect();
+    let is_denied =
+        |node: &String| was_drain_denied.get(node) == Some(&true) || world.pdb_forbids_drain(node);
+    let has_pdb_failed_rollback = stranded
+        .iter()
+        .any(|node| was_drain_denied.get(node) == Some(&true));
+    let left_out: Vec<String> = stranded
+        .iter()
+        .filter(|node| {
+            has_pdb_failed_rollback && !is_denied(node) && !was_drain_denied.contains_key(*node)
+        })
+        .cloned()
+        .collect();
     Morning {
         kind,
         has_completed: end == Some(End::Completed),
@@ -147,7 +171,10 @@ pub fn unattended(
                 .is_some_and(|then| !then.contains(&app))
         }),
         is_held_by_pdb: !stranded.is_empty()
-            && stranded.iter().all(|node| world.pdb_forbids_drain(node)),
+            && stranded
+                .iter()
+                .all(|node| is_denied(node) || left_out.contains(node)),
+        left_out,
         is_held_by_webhook: !stranded.is_empty() && world.is_webhook_down(NAMESPACE),
         stranded,
         max_reboots: world
@@ -167,6 +194,14 @@ pub fn unattended(
 }
 
 impl World {
+    fn node_in_rollback(&self) -> Option<String> {
+        self.store
+            .list(Kind::Node)
+            .iter()
+            .find(|node| claimant(node).is_some_and(|uid| self.history.operations[uid].is_rollback))
+            .map(|node| node.name().to_owned())
+    }
+
     fn pdb_forbids_drain(&self, node: &str) -> bool {
         self.store
             .list(Kind::Pod)

@@ -10,6 +10,8 @@ use crate::exception::Exceptions;
 
 /// Number of generated clusters, unless `MODEL_CLUSTERS` sets it.
 const SAMPLE: u64 = 10;
+/// Two nodes fail, and a PDB holds the first one. No cluster of the sample has that.
+const TWO_FAILED_NODES: (u64, Release) = (66, Release::Defective);
 const EXCEPTIONS: &str = include_str!("unattended-exceptions.txt");
 
 /// One upgrade of one cluster.
@@ -99,16 +101,19 @@ fn stranding(night: &Night, rollback: Rollback) -> Option<&'static str> {
         return None;
     }
     match night.release {
-        Release::Good | Release::Defective => None,
+        Release::Good => None,
         // The watchdog needs no Pod and no drain, so nothing excuses the node.
         Release::StartsNoPod => Some("G12 stranded"),
         // A node on which Pods start may pass its verification, so only a rollback takes it back.
         _ if rollback == Rollback::Off => None,
+        _ if morning.is_held_by_pdb && !morning.left_out.is_empty() => {
+            Some("G12 stranded-behind-other-node")
+        }
         _ if morning.is_held_by_pdb => Some("G12 stranded-by-pdb"),
         _ if morning.is_held_by_webhook && webhook_remedy_works(night, rollback) => {
             Some("G12 stranded-by-webhook")
         }
-        Release::CutsOffApi => Some("G12 stranded"),
+        Release::Defective | Release::CutsOffApi => Some("G12 stranded"),
     }
 }
 
@@ -154,13 +159,20 @@ fn bad_release_undoes_itself() {
         _ => Rollback::OnFailure,
     };
     let first = number("SEED").unwrap_or(0);
-    let cases: Vec<(u64, Release)> = (first..first + number("CLUSTERS").unwrap_or(SAMPLE))
+    let mut cases: Vec<(u64, Release)> = (first..first + number("CLUSTERS").unwrap_or(SAMPLE))
         .flat_map(|seed| {
             releases(seed)
                 .into_iter()
                 .map(move |release| (seed, release))
         })
         .collect();
+    let is_fixed = ["CLUSTERS", "SEED", "ROLLBACK", "RELEASE"]
+        .iter()
+        .all(|name| variable(name).is_none());
+    let sample = cases.len();
+    if is_fixed {
+        cases.push(TWO_FAILED_NODES);
+    }
     let nights = in_parallel(&cases, |&(seed, release)| {
         let mut morning = unattended(&Cluster::generate(seed), release, rollback, controllers);
         if variable("LINES").is_some() || !morning.short.is_empty() {
@@ -181,7 +193,7 @@ fn bad_release_undoes_itself() {
             morning,
         }
     });
-    let figures = figures(&nights);
+    let figures = figures(&nights[..sample]);
     print!("{figures}");
     let exceptions = Exceptions::parse(EXCEPTIONS);
     let mut found = Vec::new();
@@ -199,9 +211,6 @@ fn bad_release_undoes_itself() {
         }
     }
     assert!(broken.is_empty(), "\n{}", broken.join("\n"));
-    let is_fixed = ["CLUSTERS", "SEED", "ROLLBACK", "RELEASE"]
-        .iter()
-        .all(|name| variable(name).is_none());
     if is_fixed {
         assert_eq!(exceptions.outdated(&found), [""; 0]);
         insta::assert_snapshot!("unattended", figures);
