@@ -139,7 +139,8 @@ pub(crate) enum Ending {
     Rebooted,
     /// The operation may have broken workloads, so the next one inherits the record.
     Failed,
-    /// The drain is to be repeated, by this NodeOp or by the one that replaces it.
+    /// The drain has ended without a command. The next drain, of this node or of another one,
+    /// needs the counts from before the evictions.
     Interrupted,
     /// Nothing is known about the workloads, so only an inherited record stays.
     Other,

@@ -49,7 +49,7 @@ pub(crate) struct RecordedWorkloads {
     /// `true` if `ready` includes what an earlier operation had found before it failed on the node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inherited: bool,
-    /// `true` if this record remains from an interrupted drain that will be repeated.
+    /// `true` if this record remains from a drain that no command has followed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
 }

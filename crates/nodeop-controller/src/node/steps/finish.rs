@@ -298,6 +298,8 @@ fn ending(spec: &NodeOpSpec, entry: &NodeStatus, outcome: &StepOutcome) -> Endin
     let is_changed = entry.state.is_some_and(NodeState::is_changed);
     match outcome {
         StepOutcome::Failed(FailureReason::Replaced, _) if !is_changed => Ending::Interrupted,
+        // The replacements of the evicted Pods may still be starting when the next drain begins.
+        StepOutcome::Failed(..) if !is_changed && spec.drains() => Ending::Interrupted,
         _ if !spec.reboot_on_success => Ending::Other,
         StepOutcome::Completed(_) => Ending::Rebooted,
         _ if is_changed => Ending::Failed,

@@ -87,6 +87,24 @@ mod last_ready_pod {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn stays_after_drained_node_fails_before_command() {
+        let fields = json!({"stopOnFailure": false, "excludeNodes": ["c"],
+            "drainOptions": {"enabled": true, "timeoutSeconds": 100}});
+        let mut world = rolling(&["a", "b", "c"], &fields);
+        deploy(&world, "ReplicaSet", "web", &["a", "b"], &json!({}));
+        deploy(&world, "ReplicaSet", "stuck", &["a"], &json!({}));
+        world.reject("/stuck-0/eviction", 500);
+        settle(&mut world).await;
+        assert!(!exists(&world, "web-0"));
+        add_unready_pod(&world, "ReplicaSet", "web-2", "c");
+
+        run_for(&mut world, 130).await;
+        assert_eq!(world.entry("a").phase, NodePhase::Failed);
+        assert!(exists(&world, "web-1"));
+        assert!(message(&world, "b").contains("last Ready Pod of ReplicaSet shop/web"));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn spared_by_drain_without_reboot() {
         let fields = json!({"excludeNodes": ["b"], "verify": {"command": ["true"]}});
         let mut world = World::new(&with(drain(), &fields), &["a", "b"]);
