@@ -23,14 +23,18 @@ const POD_START_SECONDS: u32 = 120;
 
 const EXCEPTIONS: &str = include_str!("exceptions.txt");
 /// Cases of the full table that have shown a bug in a controller, and so run on every change.
-const REGRESSIONS: [&str; 8] = [
+const REGRESSIONS: [&str; 12] = [
     "Reboot/Pair/ControlPlane/Failed+2:Restore",
+    "Upgrade/Four/Worker/SlowStart/Draining+0:InjectFailingInit",
     "Upgrade/Four/Worker/SlowStart/Draining+2:UnreliableRequests",
     "Upgrade/Four/Worker/SlowStart/Failed+2:SecondOperation",
     "Upgrade/Four/Worker/SlowStart/Preflight+2:NotReady",
     "Upgrade/Four/Worker/SlowStart/Rebooting+2:DeleteNode",
+    "Upgrade/Four/Worker/SlowStart/Running+0:InjectFailingInit",
     "Upgrade/Four/Worker/SlowStart/Running+2:DeleteJob",
+    "Upgrade/Four/Worker/SlowStart/Starting+0:InjectFailingInit",
     "Upgrade/Four/Worker/SlowStart/Starting+0:Protect",
+    "Upgrade/Four/Worker/SlowStart/Waiting+0:InjectFailingInit",
     "Upgrade/Four/Worker/TwoDatabases/Running+2:ChangeImage",
 ];
 /// Number of random scenarios, unless `MODEL_TIMES` multiplies it.
