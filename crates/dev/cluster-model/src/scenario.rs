@@ -98,9 +98,10 @@ pub(crate) enum Operation {
     Reboot,
     /// A NodeOpUpgrade that selects nodes by a label that it changes.
     Upgrade,
-    /// A NodeOp that drains but does not reboot.
+    /// A NodeOp that drains but does not reboot. By default, it stops at the first failure.
     Drain,
-    /// Like `Drain`, after an earlier NodeOp has failed on the target and left its cordon.
+    /// Like `Drain`, after an earlier NodeOp has failed on the target and left its cordon. It
+    /// continues after failures.
     Repair,
     /// A plain command.
     Command,
@@ -166,8 +167,9 @@ impl Operation {
             Self::WatchedUpgrade => json!({"image": NEW_IMAGE}),
             Self::RollbackUpgrade => json!({"image": NEW_IMAGE, "rollbackOnFailure": true}),
             // The operation waits for a deleted control-plane node as long as for a reboot.
-            Self::Drain | Self::Repair => {
-                json!({"drainOptions": drain, "rebootTimeoutSeconds": 200})
+            Self::Drain => json!({"drainOptions": drain, "rebootTimeoutSeconds": 200}),
+            Self::Repair => {
+                json!({"drainOptions": drain, "rebootTimeoutSeconds": 200, "stopOnFailure": false})
             }
             // Without a failure limit, workers would not wait for the control plane.
             Self::Command => json!({"stopOnFailure": true}),

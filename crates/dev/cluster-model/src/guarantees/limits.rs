@@ -76,7 +76,8 @@ impl World {
             .filter(|node| is_worker(node))
             .count();
         let max = count(&record.object["spec"]["maxFailures"], total);
-        let max = max.or(record.spec.stops_on_failure().then_some(0));
+        let stops = record.spec.stop_on_failure.unwrap_or(record.disrupts);
+        let max = max.or(stops.then_some(0));
         max.is_some_and(|max| control_plane > 0 || workers > max)
     }
 
