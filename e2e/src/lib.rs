@@ -14,6 +14,7 @@
 //! - [`plugin`]: runs `kubectl kairos`.
 //! - [`port`]: reserves ports for servers.
 //! - [`printed`]: what kubectl and Helm print for their user.
+//! - [`shared`]: a cluster with real nodes that the NodeOp tests of one file share.
 //! - [`tasks`]: a task for each controller, on simulated nodes.
 //! - [`wait`]: waits for an expected change.
 //! - [`world`]: a namespace for one test, and what tests do in it.
@@ -34,6 +35,7 @@ pub mod plugin;
 pub mod port;
 pub mod printed;
 pub mod proxy;
+pub mod shared;
 pub mod supervisor;
 pub mod tasks;
 pub mod wait;

@@ -3,9 +3,8 @@
 
 use api_types::agent::AGENT_PATH;
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, Phase};
-use e2e::cluster::Cluster;
 use e2e::nodes::{Node, NodeSpec, RealNodes};
-use e2e::operator::{self, Controller};
+use e2e::shared::SharedCluster;
 use e2e::wait;
 use e2e::world::World;
 use serde_json::json;
@@ -18,69 +17,61 @@ const BROKEN: &str = "gone";
 /// An image whose node agent runs its second argument as a shell command.
 const SHELL_AGENT: &str = "registry.example.com/shell-agent:1";
 
-struct Fixture {
-    world: World<NodeOp>,
-    nodes: RealNodes,
+static CLUSTER: SharedCluster = SharedCluster::new(
+    || NODES.map(NodeSpec::new).into(),
+    &["--pod-start-seconds=30"],
+);
+
+struct Fixture<'a> {
+    world: &'a World<NodeOp>,
+    nodes: &'a RealNodes,
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn broken_network_fails_node_with_pod_event() {
-    let specs = NODES.map(NodeSpec::new);
-    let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();
-    operator::install(&cluster).await.unwrap();
-    let agent = operator::agent_image(&nodes).unwrap();
-    let controller = Controller::new(&cluster, "nodeop-controller", None)
-        .await
-        .unwrap()
-        .argument("--priority-class-name=kairos-operations")
-        .argument("--pod-start-seconds=30")
-        .argument(&format!("--agent-image={agent}"));
-    let _running = controller.start(&cluster).unwrap();
-    let script = b"#!/bin/sh\nexec sh -c \"$2\"\n";
-    let image = nodes.busybox().unwrap().file("node-agent", 0o755, script);
-    nodes.images().put(SHELL_AGENT, image.unwrap()).unwrap();
-    let fixture = Fixture {
-        world: World::new(&cluster, "network").await,
-        nodes,
-    };
-
-    unstartable_pod_fails_with_event(&fixture).await;
-    stuck_pod_fails_with_event(&fixture).await;
-    network_broken_by_reboot_stops_rollout(&fixture).await;
-}
-
-async fn unstartable_pod_fails_with_event(fixture: &Fixture) {
-    fixture.break_network(NODES[0]);
-    let status = fixture.run("start", "true").await;
-    assert_quotes_event(&status, NODES[0], NodeReason::PodNotStarting);
-    fixture.repair_network(NODES[0]);
+#[test]
+fn unstartable_pod_fails_with_event() {
+    CLUSTER.run(&[NODES[0]], async |world, nodes| {
+        let fixture = Fixture { world, nodes };
+        fixture.break_network(NODES[0]);
+        let status = fixture.run("start", NODES[0], "true").await;
+        assert_quotes_event(&status, NODES[0], NodeReason::PodNotStarting);
+        fixture.repair_network("start", NODES[0]).await;
+    });
 }
 
 /// The command has run, but its Pod cannot terminate.
-async fn stuck_pod_fails_with_event(fixture: &Fixture) {
-    let command = format!("sed -i 's/\"type\":\"ptp\"/\"type\":\"{BROKEN}\"/' /host{NETWORK}");
-    let status = fixture.run("end", &command).await;
-    assert_quotes_event(&status, NODES[0], NodeReason::PodNotStarting);
-    fixture.repair_network(NODES[0]);
+#[test]
+fn stuck_pod_fails_with_event() {
+    CLUSTER.run(&[NODES[1]], async |world, nodes| {
+        let fixture = Fixture { world, nodes };
+        let command = format!("sed -i 's/\"type\":\"ptp\"/\"type\":\"{BROKEN}\"/' /host{NETWORK}");
+        let status = fixture.run("end", NODES[1], &command).await;
+        assert_quotes_event(&status, NODES[1], NodeReason::PodNotStarting);
+        fixture.repair_network("end", NODES[1]).await;
+    });
 }
 
-async fn network_broken_by_reboot_stops_rollout(fixture: &Fixture) {
-    let spec = json!({
-        "command": ["true"], "rebootOnSuccess": true, "concurrency": 1, "stopOnFailure": true,
-        "verify": {"command": ["true"], "activeDeadlineSeconds": 40},
+#[test]
+fn network_broken_by_reboot_stops_rollout() {
+    CLUSTER.run(&NODES, async |world, nodes| {
+        let fixture = Fixture { world, nodes };
+        let spec = json!({
+            "command": ["true"], "rebootOnSuccess": true, "concurrency": 1, "stopOnFailure": true,
+            "verify": {"command": ["true"], "activeDeadlineSeconds": 40},
+        });
+        let node_op = json!({"metadata": {"name": "boot"}, "spec": spec});
+        fixture.world.create::<NodeOp>(node_op).await;
+        let rebooted = || {
+            let has_rebooted = |node: &&str| fixture.node(node).boots().unwrap().len() > 1;
+            NODES.into_iter().filter(has_rebooted).collect::<Vec<_>>()
+        };
+        assert!(wait::until(async || !rebooted().is_empty()).await);
+        let first = rebooted()[0];
+        assert!(wait::until(async || fixture.try_break_network(first)).await);
+        let status = fixture.world.finished("boot").await;
+        assert_quotes_event(&status, first, NodeReason::VerifyFailed);
+        assert_eq!(rebooted(), [first], "{status:#?}");
+        fixture.repair_network("boot", first).await;
     });
-    let node_op = json!({"metadata": {"name": "boot"}, "spec": spec});
-    fixture.world.create::<NodeOp>(node_op).await;
-    let rebooted = || {
-        let has_rebooted = |node: &&str| fixture.node(node).boots().unwrap().len() > 1;
-        NODES.into_iter().filter(has_rebooted).collect::<Vec<_>>()
-    };
-    assert!(wait::until(async || !rebooted().is_empty()).await);
-    let first = rebooted()[0];
-    assert!(wait::until(async || fixture.try_break_network(first)).await);
-    let status = fixture.world.finished("boot").await;
-    assert_quotes_event(&status, first, NodeReason::VerifyFailed);
-    assert_eq!(rebooted(), [first], "{status:#?}");
 }
 
 fn assert_quotes_event(status: &NodeOpStatus, node: &str, reason: NodeReason) {
@@ -93,17 +84,21 @@ fn assert_quotes_event(status: &NodeOpStatus, node: &str, reason: NodeReason) {
     );
 }
 
-impl Fixture {
+impl Fixture<'_> {
     fn node(&self, name: &str) -> &Node {
         self.nodes.get(name).unwrap()
     }
 
-    /// Runs a shell command on the first node, and returns the status at the end. The NodeOp poses
+    /// Runs a shell command on one node, and returns the status at the end. The NodeOp poses
     /// as a rollback, because the Pod of a user's command needs no network plugin.
-    async fn run(&self, name: &str, command: &str) -> NodeOpStatus {
+    async fn run(&self, name: &str, node: &str, command: &str) -> NodeOpStatus {
+        let script = b"#!/bin/sh\nexec sh -c \"$2\"\n";
+        let image = self.nodes.busybox().unwrap();
+        let image = image.file("node-agent", 0o755, script).unwrap();
+        self.nodes.images().put(SHELL_AGENT, image).unwrap();
         let spec = json!({
             "image": SHELL_AGENT, "command": [AGENT_PATH, "rollback", command],
-            "nodeSelector": {"matchLabels": {"kubernetes.io/hostname": NODES[0]}},
+            "nodeSelector": {"matchLabels": {"kubernetes.io/hostname": node}},
         });
         let node_op = json!({"metadata": {"name": name}, "spec": spec});
         self.world.create::<NodeOp>(node_op).await;
@@ -119,8 +114,10 @@ impl Fixture {
         self.set_plugin(node, "ptp", BROKEN)
     }
 
-    fn repair_network(&self, node: &str) {
+    /// Also waits until the NodeOp has released the node for the next test.
+    async fn repair_network(&self, name: &str, node: &str) {
         assert!(self.set_plugin(node, BROKEN, "ptp"));
+        self.world.wait_until_clean(name, &[node.to_owned()]).await;
     }
 
     fn set_plugin(&self, node: &str, old: &str, new: &str) -> bool {

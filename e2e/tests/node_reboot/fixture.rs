@@ -1,9 +1,6 @@
 //! Helpers to create operations and to inspect the cluster.
 
-use std::sync::Arc;
-
 use api_types::nodeop::{NodeOp, NodeOpStatus};
-use e2e::cluster::Cluster;
 use e2e::nodes::{Boot, End, Node as TestNode, RealNodes};
 use e2e::wait;
 use e2e::world::{World, is_cordoned};
@@ -16,22 +13,17 @@ use serde_json::{Value, json};
 pub(crate) const NODES: [&str; 3] = ["control-1", "worker-1", "worker-2"];
 
 pub(crate) struct Fixture<'a> {
-    pub(crate) world: World<NodeOp>,
+    pub(crate) world: &'a World<NodeOp>,
     pub(crate) nodes: &'a RealNodes,
 }
 
-impl<'a> Fixture<'a> {
-    pub(crate) async fn new(cluster: &Arc<Cluster>, nodes: &'a RealNodes) -> Self {
-        let world = World::new(cluster, "reboot").await;
-        Self { world, nodes }
-    }
-
+impl Fixture<'_> {
     pub(crate) async fn create(&self, name: &str, spec: Value) {
         let node_op = json!({"metadata": {"name": name}, "spec": spec});
         self.world.create::<NodeOp>(node_op).await;
     }
 
-    async fn pods(&self, labels: &str) -> Vec<Pod> {
+    pub(crate) async fn pods(&self, labels: &str) -> Vec<Pod> {
         let selector = ListParams::default().labels(labels);
         let pods = self.world.api::<Pod>();
         pods.list(&selector).await.unwrap().items
@@ -89,11 +81,10 @@ impl<'a> Fixture<'a> {
         is_cordoned(&self.world.node(node).await)
     }
 
-    /// Checks that no cordon, claim or reboot Pod remains.
-    pub(crate) async fn assert_released(&self) {
-        let nodes = self.world.node_api();
-        for node in nodes.list(&ListParams::default()).await.unwrap() {
-            let name = node.name_any();
+    /// Checks that no cordon, claim or reboot Pod remains on these nodes.
+    pub(crate) async fn assert_released(&self, nodes: &[&str]) {
+        for name in nodes {
+            let node = self.world.node(name).await;
             let ours: Vec<_> = node
                 .annotations()
                 .keys()
@@ -122,9 +113,9 @@ impl<'a> Fixture<'a> {
         assert_eq!(created, NODES.len(), "by the audit log");
     }
 
-    /// Counts the evictions that the API server accepted.
+    /// Counts the evictions of this test's Pods that the API server accepted.
     pub(crate) fn evictions(&self) -> usize {
         let evictions = self.world.requests().resource("pods/eviction");
-        evictions.succeeded().count()
+        evictions.namespace(self.world.name()).succeeded().count()
     }
 }

@@ -75,9 +75,14 @@ impl Workload {
         self.fewest.load(Ordering::SeqCst)
     }
 
-    pub(crate) async fn stop(self) {
+    /// Deletes the workload, and waits until the next test can no longer meet its Pods.
+    pub(crate) async fn stop(self, fixture: &Fixture<'_>) {
         self.watch.abort();
         objects::delete(&self.deployments, "shop").await;
+        eventually("the Pods are gone", async || {
+            fixture.pods("app=shop").await.is_empty().then_some(())
+        })
+        .await;
     }
 }
 
