@@ -122,6 +122,32 @@ fn failed_command_reboots_nothing() {
     });
 }
 
+#[test]
+fn command_that_reboots_its_node_runs_once() {
+    on_nodes(&[NODES[2]], async |fixture| {
+        let node = NODES[2];
+        // The first line makes sure that `reboot` signals the init process of a test node.
+        let script = "grep -q /usr/local/lib/node/init.sh /proc/1/cmdline
+            echo 1 >> /host/var/lib/own-reboots
+            until test -e /host/var/lib/reboot-now; do sleep 1; done
+            reboot; sleep 600";
+        let spec = json!({
+            "command": ["sh", "-ec", script],
+            "nodeSelector": {"matchLabels": {"kubernetes.io/hostname": node}},
+        });
+        let before = fixture.ends(node).len();
+        fixture.create("own", spec).await;
+        fixture.wait_for_running_command("own").await;
+        let host = fixture.node(node);
+        host.write_seen_file("/var/lib/reboot-now", "").unwrap();
+        let status = fixture.finished("own").await;
+        let entry = &status.node_statuses[node];
+        assert_eq!(entry.reason, Some(NodeReason::Rebooted), "{entry:#?}");
+        assert_eq!(host.written_file("/var/lib/own-reboots").unwrap(), "1\n");
+        assert_eq!(fixture.ends(node)[before - 1..], [Some(End::Reboot), None]);
+    });
+}
+
 /// The command may have rebooted the node itself, and would keep doing so forever.
 #[test]
 fn power_cut_during_command_is_not_retried() {
