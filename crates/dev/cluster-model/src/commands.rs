@@ -43,6 +43,11 @@ pub(crate) fn upgrade_options(command: &Value) -> Option<Value> {
         .map(|options| options.parse().unwrap())
 }
 
+/// Returns `true` if this command is a step of a rollback, whether automatic or by hand.
+pub(crate) fn is_rollback(command: &Value) -> bool {
+    command[1] == "rollback"
+}
+
 /// Returns the request whose image this command undoes, if it is a step of an automatic rollback.
 pub(crate) fn rollback_request(command: &Value) -> Option<&str> {
     items(command)
@@ -159,10 +164,11 @@ impl World {
                     _ => self.run_verify(&node, &image),
                 }
             }
-            None => match rollback_request(&container["command"]) {
-                Some(request) => self.run_rollback(purpose, &operation, &node, request),
-                None => Exit::new(0, ""),
-            },
+            None if is_rollback(&container["command"]) => {
+                let request = rollback_request(&container["command"]);
+                self.run_rollback(purpose, &operation, &node, request)
+            }
+            None => Exit::new(0, ""),
         };
         let record = &self.history.operations[&operation];
         let can_verify = options.is_some() || !record.is_upgrade();
@@ -268,11 +274,18 @@ impl World {
         }
     }
 
-    /// Simulates a step of `node-agent rollback --installed-for`.
-    fn run_rollback(&mut self, step: Purpose, operation: &str, node: &str, request: &str) -> Exit {
+    /// Simulates a step of `node-agent rollback`. A rollback by hand names no request.
+    fn run_rollback(
+        &mut self,
+        step: Purpose,
+        operation: &str,
+        node: &str,
+        request: Option<&str>,
+    ) -> Exit {
         let machine = &self.machines[node];
         let rejection = match &machine.last_upgrade {
-            Some(last) if last.request == request => last
+            _ if request.is_none() => None,
+            Some(last) if Some(&*last.request) == request => last
                 .has_previous_failed
                 .then_some("The previous image has failed on this node too."),
             _ => Some("The node's last upgrade was not this one."),
@@ -284,7 +297,9 @@ impl World {
             }
             (Purpose::Command, Some(why)) => Exit::new(1, why),
             (Purpose::Command, None) => {
-                self.check_rollback_write(operation, node);
+                if request.is_some() {
+                    self.check_rollback_write(operation, node);
+                }
                 self.machine(node).select_passive();
                 Exit::new(0, "")
             }

@@ -62,6 +62,8 @@ pub(crate) enum Disturbance {
     FallBack,
     /// The machine goes down for good.
     Die,
+    /// Someone on site restarts the dead machine into its previous image. Only follows advice.
+    Revive,
     /// The machine goes down for good, and its Node is deleted.
     DeleteNode,
     /// The peer reports `NotReady` for a short time.
@@ -114,6 +116,8 @@ pub(crate) enum Disturbance {
     UncordonOnFailure,
     /// `rollbackOnFailure` is set.
     SetRollback,
+    /// `kubectl kairos rollback` for the node. Only follows advice.
+    RollBackByHand,
     /// The upgrade gets a newer image.
     ChangeImage,
     /// The upgrade gets the image that the nodes started with, and allows the downgrade.

@@ -67,6 +67,16 @@ impl Ending {
         }
     }
 
+    /// Returns the last line of the story with this text, before the first line with `event`.
+    pub fn last_before(&self, text: &str, event: &str) -> Option<&str> {
+        self.story
+            .iter()
+            .map(|(_, line)| line.as_str())
+            .take_while(|line| !line.contains(event))
+            .filter(|line| line.contains(text))
+            .last()
+    }
+
     /// Returns the second of the first line of the story that contains all of these texts.
     pub fn time_of(&self, texts: &[&str]) -> Option<u64> {
         self.story

@@ -29,7 +29,7 @@ use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODE, LABEL_NODEOPUPGRAD
 use serde_json::Value;
 
 pub(crate) use self::requests::RESTORED;
-use crate::commands::{rollback_request, upgrade_options, writes_recovery};
+use crate::commands::{is_rollback, upgrade_options, writes_recovery};
 use crate::jobs;
 use crate::machines::{claimant, is_cordoned, is_ready};
 use crate::server::WATCH_LAG;
@@ -287,7 +287,7 @@ impl World {
                     .to_owned(),
                 writes_recovery: upgrade_options(&after["spec"]["command"])
                     .is_some_and(|options| writes_recovery(&options)),
-                is_rollback: rollback_request(&after["spec"]["command"]).is_some(),
+                is_rollback: is_rollback(&after["spec"]["command"]),
                 created_at: self.now,
                 exists: true,
                 disrupts: false,

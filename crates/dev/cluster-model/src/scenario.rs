@@ -343,7 +343,7 @@ impl Scenario {
             | D::FallBack
             | D::CrashNodeOpController
             | D::StopUpgradeController => self.operation.is_upgrade(),
-            D::RemoveFinalizer => false,
+            D::RemoveFinalizer | D::Revive | D::RollBackByHand => false,
             D::KeepImage
             | D::SetRollback
             | D::RestartAndRetry

@@ -6,6 +6,7 @@ use api_types::names::{
     LABEL_NODEOPUPGRADE,
 };
 use api_types::nodeop::NodeStep;
+use api_types::rollback::{self, RollbackScope};
 use serde_json::{Value, json};
 
 use crate::admission;
@@ -316,6 +317,10 @@ impl World {
             D::PowerCut => self.reboot(target),
             D::FallBack => self.fall_back(target),
             D::Die => self.power_off(target, Power::Dead),
+            D::Revive => {
+                self.machine(target).power = Power::On;
+                self.fall_back(target);
+            }
             D::DeleteNode => {
                 self.remove(Kind::Node, self.node(target));
                 self.power_off(target, Power::Dead);
@@ -369,6 +374,12 @@ impl World {
             }
             D::UncordonOnFailure => self.edit_spec(&json!({"uncordonOnFailure": true})),
             D::SetRollback => self.edit_spec(&json!({"rollbackOnFailure": true})),
+            D::RollBackByHand => {
+                let (nodes, agent) = (vec![target.to_owned()], "example.com/agent:v1");
+                let mut manifest = Operation::Reboot.manifest("by-hand");
+                manifest["spec"] = json!(rollback::spec(nodes, agent, &RollbackScope::AnyImage));
+                self.create_operation(Kind::NodeOp, manifest);
+            }
             D::ChangeImage => self.edit_spec(&json!({"image": operation.newer_image()})),
             D::RevertImage => {
                 self.edit_spec(&json!({"image": OLD_IMAGE, "allow": ["Downgrade"]}));

@@ -88,6 +88,10 @@ impl World {
 
     /// Checks that a rollback disrupts only a node that has failed, and only if the user asks.
     pub(super) fn check_rollback_action(&mut self, action: Action, operation: &str, node: &str) {
+        // An administrator may roll back any node.
+        if !self.history.operations[operation].is_upgrade() {
+            return;
+        }
         let request = self.history.request(operation);
         let runs_failed_image = self.history.nodes[node]
             .failed_images

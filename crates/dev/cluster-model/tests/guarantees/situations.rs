@@ -414,3 +414,101 @@ mod rollback {
         }
     }
 }
+
+/// For each state of a failed node, the administrator does what the status advises.
+mod advice {
+    use super::*;
+
+    const RETRY: &str = "kubectl kairos retry";
+    const SET_IMAGE: &str = "spec.image to a working image";
+    const ROLL_BACK: &str = "kubectl kairos rollback w1";
+
+    /// Plays a failure and then the `action`. Checks that the last message before the action had
+    /// these texts, and that `w1` ends in service with this version.
+    fn follow(failure: &str, texts: &[&str], action: &str, version: &str) {
+        let ending = play(&format!("{failure}/{action}"));
+        let first_action = action.split([':', '/']).nth(1).unwrap();
+        let message = ending.last_before("upgrade main says", &format!("* {first_action}"));
+        for text in texts {
+            assert!(
+                message.unwrap().contains(text),
+                "{text} is not in {message:?}"
+            );
+        }
+        let machine = &ending.machines["w1"];
+        assert_eq!((&*machine.version, machine.is_cordoned), (version, false));
+        assert_eq!(machine.previous_version, "v1");
+        assert_eq!(ending.status["phase"], "Completed");
+    }
+
+    #[test]
+    fn unchanged_node_is_retried() {
+        let failure = format!("{WATCHED}/Preflight+0:ContainerFails");
+        follow(
+            &failure,
+            &["is unchanged", RETRY],
+            "Finished+30:Retry",
+            "v2",
+        );
+    }
+
+    #[test]
+    fn node_that_has_not_booted_is_retried() {
+        let failure = format!("{WATCHED}/Running+0:ContainerFails");
+        follow(&failure, &[RETRY], "Finished+30:Retry", "v2");
+    }
+
+    #[test]
+    fn node_that_is_down_is_restarted_and_retried() {
+        let failure = format!("{WATCHED}/Rebooting+5:Die");
+        let action = "Finished+30:Revive/Finished+100:Retry";
+        follow(&failure, &["is down", "power cycles", RETRY], action, "v2");
+    }
+
+    #[test]
+    fn late_node_is_rolled_back() {
+        let failure = format!("{WATCHED}/ImageKillsNode/Finished+5:Revive");
+        let action = "Finished+100:RollBackByHand/Finished+200:ChangeImage";
+        follow(
+            &failure,
+            &["has come back", ROLL_BACK, SET_IMAGE],
+            action,
+            "v3",
+        );
+    }
+
+    #[test]
+    fn node_on_failed_image_is_rolled_back() {
+        let failure = format!("{WATCHED}/ImageBreaksDaemon");
+        let action = "Finished+30:RollBackByHand/Finished+200:ChangeImage";
+        follow(&failure, &[ROLL_BACK, "fix spec.image"], action, "v3");
+    }
+
+    #[test]
+    fn node_that_is_about_to_fall_back_is_retried() {
+        let failure = format!("{WATCHED}/Verifying+0:ContainerFails");
+        follow(&failure, &["falls back", RETRY], "Finished+30:Retry", "v2");
+    }
+
+    #[test]
+    fn node_that_has_fallen_back_gets_working_image() {
+        let failure = format!("{WATCHED}/ImageFailsVerification");
+        follow(
+            &failure,
+            &["has fallen back", SET_IMAGE],
+            "Finished+450:ChangeImage",
+            "v3",
+        );
+    }
+
+    #[test]
+    fn rolled_back_node_gets_working_image() {
+        let failure = format!("{ROLLS_BACK}/ImageBreaksDaemon");
+        follow(
+            &failure,
+            &["Rolled back", SET_IMAGE],
+            "Finished+30:ChangeImage",
+            "v3",
+        );
+    }
+}
