@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use api_types::names::{LABEL_NODE, LABEL_OPERATION};
-use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, NodeStatus, NodeStep};
+use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, NodeState, NodeStatus, NodeStep};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -19,7 +19,7 @@ use operator_runtime::stored::{self, Stored};
 use serde_json::{Value, json};
 
 use crate::annotations::claims::{self, Cordon, Owner, claimed_by};
-use crate::annotations::marks;
+use crate::annotations::marks::{self, Service};
 use crate::cleanup::{self, is_reboot_pod};
 use crate::context::{Context, WatchedNodeOp};
 use crate::node::control_plane;
@@ -40,6 +40,9 @@ const MAX_RELEASE_WAIT: SignedDuration = SignedDuration::from_mins(10);
 /// Time that Kubernetes needs to report a node as down. A node that is still Ready this long after
 /// the deadline of its reboot Pod is not rebooting.
 const MAX_REPORT_DELAY: SignedDuration = SignedDuration::from_secs(90);
+/// Time after a boot in which Pods may fail to start on a good image too, until its network plugin
+/// runs.
+const MAX_NORMAL_START: SignedDuration = SignedDuration::from_mins(2);
 
 /// Maps each node that cannot be released yet to a description of what it is waiting for.
 type Waits = BTreeMap<String, String>;
@@ -72,16 +75,15 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
     let is_in_time = now.duration_since(deleted) < MAX_RELEASE_WAIT;
 
     let mut waits = stop_work(context, watched, now).await?;
-    let mut changed = Vec::new();
+    let mut changed = BTreeMap::new();
     if let Stored::Readable(node_op) = &stored {
         for (name, entry) in changed_nodes(context, node_op, &waits) {
             // Annotate the node before releasing it, because a released node may be rebooted.
-            if let Err(error) = marks::set(context, node_op, name, entry).await
-                && is_in_time
-            {
-                return Err(error);
-            }
-            changed.push(name);
+            let cordon = match mark(context, node_op, name, entry, deleted).await {
+                Err(error) if is_in_time => return Err(error),
+                marked => marked.unwrap_or(Cordon::RemoveOwn),
+            };
+            changed.insert(name, cordon);
         }
         waits.extend(control_plane_waits(context, node_op, deleted, now).await?);
     }
@@ -109,6 +111,36 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
     } else {
         Outcome::Deleting
     })
+}
+
+/// Records on a changed node what the operation leaves there, and returns what becomes of its
+/// cordon.
+///
+/// A node on which no Pod starts counts as failed, although its verification has not timed out yet.
+/// Neither a rollback nor a fixed image could run there, so only its fallback can bring it back.
+async fn mark(
+    context: &Context,
+    node_op: &NodeOp,
+    name: &str,
+    entry: &NodeStatus,
+    deleted: Timestamp,
+) -> Result<Cordon> {
+    marks::set(context, node_op, name, entry).await?;
+    let starts_no_pod = entry.step == Some(NodeStep::Verifying)
+        && entry.reason == Some(NodeReason::PodNotStarting)
+        && entry
+            .since
+            .as_ref()
+            .is_some_and(|since| deleted.duration_since(since.0) >= MAX_NORMAL_START);
+    if !starts_no_pod {
+        return Ok(Cordon::RemoveOwn);
+    }
+    let failed = NodeStatus {
+        state: Some(NodeState::Unverified),
+        ..entry.clone()
+    };
+    let fallback = marks::set_fallback(context, node_op, name, &failed, Service::Limited).await?;
+    Ok(fallback.map_or(Cordon::RemoveOwn, |_| Cordon::Keep))
 }
 
 /// Deletes the operation's Jobs and Pods. Returns the nodes where a command or a reboot may still
@@ -248,7 +280,7 @@ async fn release_nodes(
     context: &Context,
     owner: &Owner,
     waits: &Waits,
-    changed: &[&String],
+    changed: &BTreeMap<&String, Cordon>,
 ) -> Result<Option<ApiError>> {
     // Use both sources: the cache may not show the last claim yet, and another client may have
     // removed the label.
@@ -269,12 +301,11 @@ async fn release_nodes(
     for name in names.iter().filter(|name| !waits.contains_key(*name)) {
         // Keep the recorded workloads of a changed node. The deleted operation may have broken
         // them, and the next operation has to wait for them.
-        let ending = if changed.contains(&name) {
-            Ending::Failed
-        } else {
-            Ending::Other
+        let (cordon, ending) = match changed.get(name) {
+            Some(cordon) => (*cordon, Ending::Failed),
+            None => (Cordon::RemoveOwn, Ending::Other),
         };
-        let release = claim::release(context, name, owner, Cordon::RemoveOwn, ending);
+        let release = claim::release(context, name, owner, cordon, ending);
         if let Err(error) = release.await {
             tracing::warn!(node = name, %error, "failed to release a node of a deleted nodeop");
             failure = Some(error);

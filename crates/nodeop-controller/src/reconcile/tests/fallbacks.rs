@@ -169,3 +169,19 @@ async fn rollback_that_has_not_helped_names_persistent_files() {
     wait_out_workload_timeout(&mut world).await;
     assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "/etc/systemd");
 }
+
+#[tokio::test(start_paused = true)]
+async fn deletion_keeps_fallback_of_node_that_starts_no_pod() {
+    for (seconds, falls_back) in [(30, false), (170, true)] {
+        let mut world = rebooting("WatchdogArmed 1800s").await;
+        world.reach("a", NodeStep::Verifying).await;
+        let error = json!({"waiting": {"reason": "CreateContainerError", "message": "no runc"}});
+        set_state(&world, "-verify", "Pending", &error);
+        run_for(&mut world, seconds).await;
+        assert_eq!(reason(&world, "a"), "PodNotStarting");
+        delete_operation(&world);
+        world.reconcile().await.unwrap();
+        assert!(!world.claim_and_cordon("a").0);
+        assert_eq!(fallback_and_cordon(&world), (falls_back, falls_back));
+    }
+}
