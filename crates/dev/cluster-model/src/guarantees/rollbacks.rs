@@ -2,6 +2,7 @@
 
 use crate::machines::{claimant, is_cordoned};
 use crate::scenario::MAIN;
+use crate::setting::Setting;
 use crate::state::history::{Action, Cordon, entries};
 use crate::state::machine::{Power, System};
 use crate::state::request::NodeResult;
@@ -28,8 +29,13 @@ impl World {
         let has_upgrade = !self.store.list(Kind::NodeOpUpgrade).is_empty();
         let deleted_at = self.history.requests[MAIN].deleted_at;
         let is_announced = self.history.nodes[name].has_announced_fallback;
+        let has_no_other_way = self.suffers_from(name, Setting::ImageStartsNoPod);
         // The cordon of a deleted upgrade stays for a minute, in case it is created again.
-        if !has_upgrade && !is_announced && is_known(deleted_at.map(|at| at + 60)) {
+        if !has_upgrade
+            && !is_announced
+            && !has_no_other_way
+            && is_known(deleted_at.map(|at| at + 60))
+        {
             let explanation = format!("{name} falls back, although its upgrade is gone");
             self.violate("G12 fallback-without-upgrade", explanation);
         } else if is_serving && is_known(self.history.nodes[name].uncordoned_by_hand_at) {

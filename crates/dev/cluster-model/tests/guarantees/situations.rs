@@ -197,6 +197,7 @@ mod watchdog {
         for (events, fallbacks) in [
             ("ImageFailsVerification/Failed+30:RenameInClosedWindow", 1),
             ("ImageStartsNoPod/Failed+2:Rename", 1),
+            ("ImageStartsNoPod/Verifying+150:Rename", 1),
             ("ImageFailsVerification/Failed+30:Rename", 0),
             ("Rebooting+5:RenameInClosedWindow", 0),
         ] {
