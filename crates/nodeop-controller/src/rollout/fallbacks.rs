@@ -92,11 +92,20 @@ fn updated(name: &str, before: &NodeStatus, node: Option<&Node>) -> Option<NodeS
 fn describe(name: &str, entry: &NodeStatus, node: Option<&Node>) -> String {
     let FailedNode { state, next_step } = FailedNode::assess(entry, None);
     let state = match (state, &entry.fallback) {
-        (FailedState::OnUnknownImage, _) if is_pending(entry) => {
-            "It has come back since, with either image. From the new one, it falls back later"
-                .to_owned()
+        (FailedState::OnUnknownImage, fallback) => {
+            let time = fallback
+                .as_ref()
+                .and_then(|fallback| fallback.time.as_ref());
+            let fallback = time.map(|time| {
+                let time = time.0.strftime("%Y-%m-%d %H:%M UTC");
+                format!(" From the new one, it falls back at about {time}.")
+            });
+            format!(
+                "It has come back since, with either image.{} If it was only off or slow, a retry \
+                 is enough",
+                fallback.unwrap_or_default()
+            )
         }
-        (FailedState::OnUnknownImage, _) => "It has come back since, with either image".to_owned(),
         (_, Some(fallback)) => fallback.describe(name),
         (_, None) => String::new(),
     };

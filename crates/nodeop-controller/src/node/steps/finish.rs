@@ -215,7 +215,9 @@ fn describe(
             None => (was_cordoned && state.is_some_and(NodeState::is_changed))
                 .then_some("is schedulable"),
         };
-        let facts: Vec<&str> = [state.and_then(describe_state), cordon]
+        // Nothing updates the message of a rollback when its node comes back.
+        let lasting = state.filter(|state| *state != NodeState::Down || !purpose.is_rollback());
+        let facts: Vec<&str> = [lasting.and_then(describe_state), cordon]
             .into_iter()
             .flatten()
             .collect();
@@ -252,9 +254,16 @@ fn describe(
         let next_step = fallback
             .map(|fallback| fallback.describe(name))
             .or(next_step);
-        let manual_fallback = (purpose == Purpose::Install && state == Some(NodeState::Down))
-            .then(|| describe_fallback_of_down_node(entry));
-        let rest = [facts, next_step, manual_fallback];
+        let afterward = match state {
+            Some(NodeState::Down) if purpose == Purpose::Install => {
+                Some(describe_fallback_of_down_node(entry))
+            }
+            Some(NodeState::Down) if purpose.is_rollback() => Some(format!(
+                "Once it is Ready, `kubectl kairos rollback {name}` verifies and uncordons it"
+            )),
+            _ => None,
+        };
+        let rest = [facts, next_step, afterward];
         let rest = sentences(rest.iter().flatten().map(String::as_str));
         if rest.is_empty() {
             return cause;

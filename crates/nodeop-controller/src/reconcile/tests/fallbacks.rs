@@ -129,12 +129,20 @@ async fn late_node_is_no_longer_called_down() {
         world.set_ready("a", true);
         let passive = json!({"metadata": {"labels": {"kairos.io/boot-state": "passive"}}});
         world.patch(&node_path("a"), passive);
+        // The first sweep removes `next-boot`, so only the second has a current Node to review.
+        world.sweep_for(20).await;
         world.sweep_for(20).await;
         settle(&mut world).await;
         for message in [message(&world, "a"), world.status().message.unwrap()] {
             assert!(message.contains("`kubectl kairos rollback a`"), "{message}");
+            assert!(message.contains("only off or slow, a retry"), "{message}");
+            assert_eq!(
+                message.contains("falls back at about"),
+                has_watchdog,
+                "{message}"
+            );
             assert!(
-                !message.contains("is down") && !message.contains("retry"),
+                !message.contains("is down") && !message.contains("kairos retry"),
                 "{message}"
             );
         }
@@ -180,8 +188,22 @@ async fn deletion_keeps_fallback_of_node_that_starts_no_pod() {
         run_for(&mut world, seconds).await;
         assert_eq!(reason(&world, "a"), "PodNotStarting");
         delete_operation(&world);
+        // The first reconcile deletes the reboot Pod, and the second releases the node.
+        world.reconcile().await.unwrap();
         world.reconcile().await.unwrap();
         assert!(!world.claim_and_cordon("a").0);
         assert_eq!(fallback_and_cordon(&world), (falls_back, falls_back));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reboot_timeout_of_rollback_stays_true() {
+    let command = RollbackScope::AnyImage.command(Step::Apply);
+    let fields = json!({"command": command, "rebootTimeoutSeconds": 300});
+    let mut world = upgrade(fields, &["a", "b"]);
+    world.reach("a", NodeStep::Rebooting).await;
+    world.set_ready("a", false);
+    run_for(&mut world, 400).await;
+    assert_failed(&world, "a", NodeReason::RebootTimedOut, "Once it is Ready");
+    assert!(!message(&world, "a").contains("is down"));
 }
