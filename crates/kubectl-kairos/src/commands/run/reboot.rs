@@ -37,6 +37,9 @@ const KUBERNETES_SERVICES: [&str; 8] = [
     "rke2-server",
 ];
 
+/// Their processes, where the names differ.
+const KUBERNETES_PROCESSES: [&str; 5] = ["etcd", "k0s", "k3s-server", "kube-apiserver", "rke2"];
+
 /// How a command takes its node out of the cluster, from the least to the most harmful.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Outage {
@@ -81,9 +84,16 @@ pub(super) fn outage(command: &[&str]) -> Option<Outage> {
         ("poweroff" | "halt" | "shutdown", _)
         | ("systemctl", ["poweroff" | "halt" | "suspend" | "rescue" | "emergency", ..])
         | ("init" | "telinit", ["0" | "1"]) => Some(Outage::Shutdown),
-        ("systemctl", ["stop" | "restart" | "kill", units @ ..]) | ("pkill" | "killall", units) => {
-            units.iter().any(is_kubernetes).then_some(Outage::Service)
+        ("systemctl", [verb, units @ ..]) => {
+            let stops = verb.ends_with("restart")
+                || ["stop", "kill"].contains(verb)
+                || (["disable", "mask"].contains(verb) && has_flag(&["--now"]));
+            (stops && units.iter().any(is_kubernetes)).then_some(Outage::Service)
         }
+        ("pkill" | "killall", names) => names
+            .iter()
+            .any(|name| is_kubernetes(name) || KUBERNETES_PROCESSES.contains(name))
+            .then_some(Outage::Service),
         ("rc-service" | "service", [unit, "stop" | "restart"]) => {
             is_kubernetes(unit).then_some(Outage::Service)
         }
@@ -226,6 +236,11 @@ mod tests {
             ("systemctl kill kubelet", Some(Outage::Service)),
             ("pkill -9 k3s", Some(Outage::Service)),
             ("killall containerd", Some(Outage::Service)),
+            ("pkill k3s-server", Some(Outage::Service)),
+            ("pkill -f k0s", Some(Outage::Service)),
+            ("systemctl try-restart k3s", Some(Outage::Service)),
+            ("systemctl disable --now k3s", Some(Outage::Service)),
+            ("systemctl enable --now k3s", None),
             ("pkill -HUP chronyd", None),
             ("systemctl restart chronyd", None),
             ("systemctl status k3s 2>&1", None),
