@@ -26,7 +26,7 @@ const CLOUD_CONFIG: &str = include_str!("../../deploy/examples/cloud-config.yaml
 /// The smallest manifest for the Go operator.
 const MINIMAL: &str = include_str!("data/compat/nodeop-minimal.yaml");
 
-/// No test disturbs another, so none reserves a node.
+/// No test affects another, so none reserves a node.
 static CLUSTER: SharedCluster = SharedCluster::new(node_specs, &[]);
 
 fn node_specs() -> Vec<NodeSpec> {

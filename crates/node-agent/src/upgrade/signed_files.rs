@@ -106,7 +106,7 @@ impl SignedFiles {
             self.running.slot
         };
         let before = SlotsBefore::read(target, kept);
-        // Otherwise the file is right already, and also has the digest of the previous system.
+        // A retry keeps the existing file, which also has the digest of the previous system.
         if !is_running || target.image_digest != target.node_digest.as_deref() {
             let config = digest_config([
                 (&self.policy, target.image_digest),

@@ -63,12 +63,9 @@ fn restored_from_backup(
 
 /// Returns the next status if a failed node has come back or fallen back, or no longer will.
 async fn follow_fallbacks(context: &Context, node_op: &NodeOp) -> Result<Option<NodeOpStatus>> {
-    let Some(before) = node_op
-        .status
-        .as_ref()
-        .filter(|_| fallbacks::are_pending(node_op))
-    else {
-        return Ok(None);
+    let before = match &node_op.status {
+        Some(status) if fallbacks::are_pending(node_op) => status,
+        _ => return Ok(None),
     };
     let cached = context.nodes();
     let mut live = BTreeMap::new();

@@ -103,7 +103,9 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest
         // Keep the old spec, so that the next restart still sees what has changed. A removal of
         // `force` is recorded, because switching it on again has to count as a change.
         let mut spec = previous.spec;
-        if let Some(force) = spec.get_mut("force").filter(|_| !upgrade.spec.force) {
+        if !upgrade.spec.force
+            && let Some(force) = spec.get_mut("force")
+        {
             *force = json!(false);
         }
         return AcceptedRequest {

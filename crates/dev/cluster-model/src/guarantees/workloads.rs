@@ -1,6 +1,6 @@
 //! G9: a reboot respects PDBs, and after a reboot the operator waits for the node's workloads.
 //!
-//! These checks are for the table's fixed workloads, which nothing but the script disturbs.
+//! These checks are for the table's fixed workloads, which nothing but the script changes.
 //! Generated clusters have rollouts and full nodes, so `apps` and `comparison` judge them.
 
 use std::collections::BTreeSet;
