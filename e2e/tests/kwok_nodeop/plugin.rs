@@ -794,16 +794,19 @@ async fn latest_edits_paused_upgrade_unless_changed() {
     assert_eq!((spec.paused, spec.force, spec.allow), (true, false, None));
 }
 
-/// Acts as a registry that has these tags.
+/// Acts as a registry that has these versions, each with a digest of its own.
 async fn serve_tags(listener: &TcpListener, tags: &[&str]) {
     loop {
         let (stream, _) = listener.accept().await.unwrap();
         let mut lines = BufReader::new(stream).lines();
         let request = lines.next_line().await.unwrap().unwrap();
         while !lines.next_line().await.unwrap().unwrap().is_empty() {}
-        let is_known = |tag: &&str| request.contains(&format!("/manifests/{tag} "));
-        let head = if !request.contains("/manifests/") || tags.iter().any(is_known) {
-            format!("200 OK\r\ndocker-content-digest: sha256:{}", "1".repeat(64))
+        let is_requested = |tag: &&&str| request.contains(&format!("/manifests/{tag} "));
+        let head = if let Some(tag) = tags.iter().find(is_requested) {
+            let digits = tag.replace('.', "");
+            format!("200 OK\r\ndocker-content-digest: sha256:{digits:0>64}")
+        } else if !request.contains("/manifests/") {
+            "200 OK".to_owned()
         } else {
             "404 Not Found".to_owned()
         };

@@ -367,8 +367,8 @@ async fn update(
             }
         }
     }
-    plan.error
-        .map_or(Ok(exit_code), |error| Err(anyhow!(error)))
+    anyhow::ensure!(plan.errors.is_empty(), plan.errors.join("\n"));
+    Ok(exit_code)
 }
 
 /// Makes or previews the edit of an existing upgrade. With `--latest`, it also stores `record`.

@@ -26,7 +26,7 @@ use crate::state::operation::Operation;
 
 use choose::{Channel, split_image};
 pub(super) use plan::{Action, Plan};
-use plan::{Offer, Stage, Tried};
+use plan::{Lookup, Offer, Stage, Tried};
 
 /// RBAC permissions of the command with `--latest`.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -39,6 +39,8 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
 
 /// How often a patch is sent while the controller keeps rewriting the status.
 const MAX_PATCHES: usize = 5;
+/// Maximum number of higher tags on known digests that one run passes over. Each takes a request.
+const MAX_ALIASES: usize = 100;
 
 /// `--latest`, and where it looks for images.
 #[derive(Debug, clap::Args)]
@@ -90,13 +92,19 @@ pub(super) async fn plan(
     let command =
         |verb: &str| connection.command(&format!("kubectl kairos {verb} {}", upgrade.name()));
     let stage = Stage::from_upgrade(upgrade, command)?;
-    let offer = if stage == Stage::InProgress {
-        Offer::Nothing("It has started a node, and has to finish first.".to_owned())
+    let lookup = if stage == Stage::InProgress {
+        Offer::Nothing("It has started a node, and has to finish first.".to_owned()).into()
     } else {
         let source = Source::new(flags, upgrade, stage, note)?;
-        source.offer(connection, node_selector).await?
+        source.look_up(connection, node_selector).await?
     };
-    Ok(plan::decide(upgrade, stage, offer, &command("status"), now))
+    Ok(plan::decide(
+        upgrade,
+        stage,
+        lookup,
+        &command("status"),
+        now,
+    ))
 }
 
 /// The repository of an upgrade's image.
@@ -138,7 +146,11 @@ impl<'a> Source<'a> {
         })
     }
 
-    async fn offer(&self, connection: &Connection, node_selector: &Value) -> anyhow::Result<Offer> {
+    async fn look_up(
+        &self,
+        connection: &Connection,
+        node_selector: &Value,
+    ) -> anyhow::Result<Lookup> {
         let tag = self.tag;
         match versions::read(tag) {
             Reading::Unordered => bail!(
@@ -150,7 +162,7 @@ impl<'a> Source<'a> {
                 (self.note)(&format!(
                     "The tag {tag} has no version X.Y.Z. Following its digest."
                 ));
-                self.follow_digest().await
+                self.follow_digest().await.map(Lookup::from)
             }
             Reading::Version(current) => {
                 let mut channel = Channel::new(self.repository, tag, current);
@@ -163,26 +175,72 @@ impl<'a> Source<'a> {
         }
     }
 
-    async fn follow_versions(&self, channel: &Channel<'_>) -> anyhow::Result<Offer> {
+    /// Finds the highest release that is not another name of a known image.
+    ///
+    /// A signature covers a digest, and not its tags. So anyone who can push can give the signed
+    /// 1.0.0 the tag 1.99.0. The upgrade-controller would take that image for an administrator's
+    /// return to 1.0.0, and allow the downgrade. The tag would also hide 1.0.2, even if it named
+    /// the current image.
+    async fn follow_versions(&self, channel: &Channel<'_>) -> anyhow::Result<Lookup> {
         let tags = self.registry.tags(&self.name).await?;
         let approved = self.approved(channel, &tags).await?;
         let tried = Tried::from_upgrade(self.upgrade);
-        let next = channel.next_release(&tags, &tried, approved.as_ref());
-        if let Ok(Offer::Newer(next)) = &next {
-            // Keep naming a digest, because an admission policy may require it.
-            if ImageReference::new(self.upgrade.image()).digest().is_none() {
-                return Ok(Offer::Newer(next.clone()));
+        let mut candidates = tags.clone();
+        let mut retagged = None;
+        for _ in 0..=MAX_ALIASES {
+            let next = match channel.next_release(&candidates, &tried, approved.as_ref()) {
+                Ok(Offer::Newer(next)) => next,
+                nothing_newer => {
+                    let offer = self.follow_own_tag(channel, &tags, nothing_newer).await?;
+                    return Ok(Lookup { offer, retagged });
+                }
+            };
+            let (_, tag) = split_image(&next)?;
+            let digest = self.registry.digest(&self.name, tag).await?;
+            candidates.retain(|other| other != tag);
+            if self.is_current(&digest).await? {
+                (self.note)(&format!("Passing over {next}, which is the current image."));
+            } else if tried.has_digest(&digest) {
+                (self.note)(&format!("Passing over {next}, which is an earlier image."));
+                retagged.get_or_insert(next);
+            } else {
+                // Keep naming a digest, because an admission policy may require it.
+                let offer =
+                    Offer::Newer(match ImageReference::new(self.upgrade.image()).digest() {
+                        Some(_) => format!("{next}@{digest}"),
+                        None => next,
+                    });
+                return Ok(Lookup { offer, retagged });
             }
-            let digest = self
-                .registry
-                .digest(&self.name, split_image(next)?.1)
-                .await?;
-            return Ok(Offer::Newer(format!("{next}@{digest}")));
         }
-        if self.is_withdrawn(&tags).await? {
+        bail!(
+            "{} has more than {MAX_ALIASES} higher tags for images that the upgrade has had. \
+             Nothing was changed. Delete those tags, and check who can push to the repository.",
+            self.repository
+        )
+    }
+
+    /// Returns `true` for the digest of the upgrade's image. Asks the registry if no node has
+    /// resolved the tag, as in a paused upgrade.
+    async fn is_current(&self, digest: &str) -> anyhow::Result<bool> {
+        if let Some(current) = plan::current_digest(self.upgrade) {
+            return Ok(current == digest);
+        }
+        let tagged = self.registry.find_digest(&self.name, self.tag).await?;
+        Ok(tagged.as_deref() == Some(digest))
+    }
+
+    /// Returns `nothing_newer`, unless the upgrade's own tag was deleted or has moved.
+    async fn follow_own_tag(
+        &self,
+        channel: &Channel<'_>,
+        tags: &[String],
+        nothing_newer: anyhow::Result<Offer>,
+    ) -> anyhow::Result<Offer> {
+        if self.is_withdrawn(tags).await? {
             return Ok(self.withdrawal().await);
         }
-        let nothing_newer = next?;
+        let nothing_newer = nothing_newer?;
         if channel.follows_rebuilds()
             && let Some(current) = plan::current_digest(self.upgrade)
             && let Some(digest) = self.registry.find_digest(&self.name, self.tag).await?

@@ -242,6 +242,22 @@ pub(super) enum Offer {
     },
 }
 
+/// The result of looking for the next image.
+pub(super) struct Lookup {
+    pub offer: Offer,
+    /// The highest release that was passed over, because it has the digest of an earlier image.
+    pub retagged: Option<String>,
+}
+
+impl From<Offer> for Lookup {
+    fn from(offer: Offer) -> Self {
+        Self {
+            offer,
+            retagged: None,
+        }
+    }
+}
+
 /// What `--latest` changes in the upgrade.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Action {
@@ -263,14 +279,14 @@ pub(crate) struct Plan {
     /// What to store together with the action.
     pub record: UpdateRecord,
     /// Why the command fails, although it carries out the action.
-    pub error: Option<String>,
+    pub errors: Vec<String>,
 }
 
 /// Decides what a run does. `status` is the command that shows the upgrade.
 pub(super) fn decide(
     upgrade: &Operation,
     stage: Stage,
-    offer: Offer,
+    lookup: Lookup,
     status: &str,
     now: Timestamp,
 ) -> Plan {
@@ -281,12 +297,7 @@ pub(super) fn decide(
         Stage::Waiting | Stage::InProgress => before.failures,
         Stage::FailedUnchanged | Stage::RolledBack => before.failures.saturating_add(1),
     };
-    let mut error = (failures >= LASTING_FAILURES).then(|| {
-        format!(
-            "{failures} attempts of {upgrade} in a row have failed. Updates go on, but the cause \
-             probably needs you. See {status}."
-        )
-    });
+    let mut errors = Vec::new();
     let mut reasons = Vec::new();
     let set = |image: String| {
         if before.paused {
@@ -295,7 +306,7 @@ pub(super) fn decide(
             Action::Set(image)
         }
     };
-    let action = match (offer, time_until_retry(upgrade, stage, now)) {
+    let action = match (lookup.offer, time_until_retry(upgrade, stage, now)) {
         (
             Offer::Withdrawn {
                 previous: Some(previous),
@@ -312,7 +323,7 @@ pub(super) fn decide(
                 Stage::Waiting => "is paused",
                 _ => "is not retried",
             };
-            error = Some(format!(
+            errors.push(format!(
                 "{image} was withdrawn, and a return to an earlier image could reboot nodes. \
                  {upgrade} {effect}. Wait for the next release, or set an image by hand."
             ));
@@ -345,6 +356,13 @@ pub(super) fn decide(
             }
         }
     };
+    if errors.is_empty() && failures >= LASTING_FAILURES {
+        errors.push(format!(
+            "{failures} attempts of {upgrade} in a row have failed. Updates go on, but the cause \
+             probably needs you. See {status}."
+        ));
+    }
+    errors.extend(lookup.retagged.as_deref().map(explain_retagged));
     let next_image = match &action {
         Action::Set(next) | Action::Resume(next) => next,
         Action::Keep | Action::Retry | Action::Pause => image,
@@ -359,8 +377,15 @@ pub(super) fn decide(
         action,
         reasons,
         record,
-        error,
+        errors,
     }
+}
+
+fn explain_retagged(image: &str) -> String {
+    format!(
+        "{image} is a higher tag on an earlier image, so it is not installed. Updates go on. \
+         Delete that tag, and check who can push to the repository."
+    )
 }
 
 /// Returns how long an upgrade that has failed on unchanged nodes still has to wait.

@@ -62,7 +62,8 @@ fn upgrade(phase: &str, image: &str, status: &str) -> Operation {
 /// What the registry and the API server answer.
 #[derive(Clone, Default)]
 struct World {
-    /// The tags of the image, as `TAG` or `TAG=DIGEST`. The default digest is [`DIGEST`].
+    /// The tags of the image, as `TAG` or `TAG=DIGEST`. By default, a tag with a dot has the
+    /// digest `sha256:TAG`, and any other has [`DIGEST`].
     tags: Vec<String>,
     /// The tags of kairos-init. Without any, its repository does not exist.
     init_tags: Vec<String>,
@@ -129,9 +130,13 @@ impl World {
     fn respond(&self, request: &str) -> (String, String) {
         let path = request.split([' ', '?']).nth(1).unwrap();
         let is_init = path.contains("kairos-init");
-        let tags: BTreeMap<&str, &str> = if is_init { &self.init_tags } else { &self.tags }
+        let tags: BTreeMap<&str, String> = if is_init { &self.init_tags } else { &self.tags }
             .iter()
-            .map(|tag| tag.split_once('=').unwrap_or((tag, DIGEST)))
+            .map(|tag| match tag.split_once('=') {
+                Some((tag, digest)) => (tag, digest.to_owned()),
+                None if tag.contains('.') => (tag.as_str(), format!("sha256:{tag}")),
+                None => (tag.as_str(), DIGEST.to_owned()),
+            })
             .collect();
         let not_found = json!({"errors": [{"code": "MANIFEST_UNKNOWN", "message": "unknown"}]});
         let (head, body) = match path.split_once("/manifests/") {
@@ -188,11 +193,11 @@ impl World {
             Action::Retry => "retry".to_owned(),
             Action::Pause => "pause".to_owned(),
         };
-        let error = plan.error.map(|error| format!("error: {error}"));
+        let errors = plan.errors.iter().map(|error| format!("error: {error}"));
         let parts: Vec<String> = [action]
             .into_iter()
             .chain(plan.reasons)
-            .chain(error)
+            .chain(errors)
             .collect();
         parts.join(" ")
     }
@@ -302,6 +307,7 @@ async fn end_of_kairos_3_images_fails() {
 async fn image_reference_decides_what_is_followed() {
     let nodes = [hadron("a", "4.6.0/1.36.5")];
     let pinned = format!("{}@sha256:old", image("4.6.0/1.36.5"));
+    let next = format!("{0}@sha256:{0}", tag("4.7.0/1.36.5"));
     for (image, verb, part) in [
         ("os:stable", "set", " os:stable@sha256:new"),
         ("os:stable@sha256:old", "set", " os:stable@sha256:new"),
@@ -309,7 +315,7 @@ async fn image_reference_decides_what_is_followed() {
         ("os:stable@sha256:new", "keep", "is still"),
         ("example.com:5000/os", "fail", "no tag"),
         ("os@sha256:old", "fail", "no tag"),
-        (&pinned, "set", "v4.7.0-k3s-v1.36.5-k3s1@sha256:new"),
+        (&pinned, "set", &next),
         (
             "os:v0.5.1-core-amd64-generic-v4.6.0",
             "set",
@@ -550,7 +556,7 @@ mod own_images {
             ("1.4.2-k3s", "1.4.3-k0s", "keep"),
             ("1.4.2-fedora-41", "1.4.2-fedora-42", "keep"),
         ] {
-            let world = World::new(&format!("{current} {next}"));
+            let world = World::new(&format!("{current}={DIGEST} {next}"));
             let upgrade = completed(&format!("os:{current}@{DIGEST}"), &[]);
             outcomes.push((verb, world.outcome(&upgrade).await));
         }
@@ -578,7 +584,11 @@ mod own_images {
             ),
         ] {
             let upgrade = upgrade("Completed", "os:1.4.2", status);
-            check(&World::new("1.4.2").outcome(&upgrade).await, verb, part);
+            check(
+                &World::new("1.4.2=sha256:new").outcome(&upgrade).await,
+                verb,
+                part,
+            );
         }
     }
 
@@ -600,6 +610,64 @@ mod own_images {
             world.outcome(&completed(&format!("os:{tag}"), &[])).await;
             assert_eq!(*world.notes.lock().unwrap(), expected);
         }
+    }
+}
+
+mod known_digests {
+    use super::*;
+
+    const HISTORY: &str = "history: [\
+        {image: 'os:1.0.1', digest: 'sha256:1.0.1', result: Installed}, \
+        {image: 'os:1.0.0', digest: 'sha256:1.0.0', result: Installed}]";
+
+    #[tokio::test]
+    async fn higher_tag_neither_downgrades_nor_hides_release() {
+        for image in ["os:1.0.1", "os:1.0.1@sha256:1.0.1"] {
+            let upgrade = upgrade("Completed", image, HISTORY);
+            for (tags, action, fails) in [
+                ("1.99.0=sha256:1.0.0", "keep", true),
+                ("1.99.0=sha256:1.0.0 1.0.2", "set os:1.0.2", true),
+                ("1.99.0=sha256:1.0.1", "keep", false),
+                ("1.99.0=sha256:1.0.1 1.0.2", "set os:1.0.2", false),
+                (
+                    "1.100.0=sha256:1.0.1 1.99.0=sha256:1.0.0 1.0.2",
+                    "set os:1.0.2",
+                    true,
+                ),
+                (
+                    "1.99.0=sha256:1.0.0 1.0.1=sha256:b",
+                    "set os:1.0.1@sha256:b",
+                    true,
+                ),
+            ] {
+                let outcome = World::new(&format!("1.0.1 {tags}")).outcome(&upgrade).await;
+                check(
+                    &outcome,
+                    action,
+                    if fails { "error: os:1.99.0" } else { "" },
+                );
+                assert_eq!(outcome.contains("error"), fails, "{outcome}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn unresolved_tag_is_compared_in_registry() {
+        let waiting = upgrade("Pending", "os:1.0.2", HISTORY);
+        let outcome = World::new("1.0.2 1.99.0=sha256:1.0.2")
+            .outcome(&waiting)
+            .await;
+        check(&outcome, "keep", "no newer");
+    }
+
+    #[tokio::test]
+    async fn flood_of_tags_fails() {
+        let mut world = World::new("1.0.1 1.0.2");
+        world
+            .tags
+            .extend((0..=MAX_ALIASES).map(|patch| format!("1.99.{patch}=sha256:1.0.1")));
+        let upgrade = upgrade("Completed", "os:1.0.1", HISTORY);
+        check(&world.outcome(&upgrade).await, "fail", "Delete those tags");
     }
 }
 
@@ -658,7 +726,8 @@ mod approval {
             let note = |line: &str| assert!(!line.contains("warning"), "{line}");
             let mut source = Source::new(&flags, &upgrade, Stage::Completed, &note).unwrap();
             source.registry = source.registry.served_at(&address);
-            let outcome = match source.offer(&connection, &json!({})).await {
+            let lookup = source.look_up(&connection, &json!({})).await;
+            let outcome = match lookup.map(|lookup| lookup.offer) {
                 Ok(Offer::Newer(image)) => format!("set {image}"),
                 Ok(other) => format!("keep {other:?}"),
                 Err(error) => format!("fail {error:#}"),
@@ -681,7 +750,7 @@ mod withdrawal {
     use super::*;
 
     const INSTALLED: &str =
-        "history: [{image: 'os:1.0.0', digest: 'sha256:new', result: Installed}]";
+        "history: [{image: 'os:1.0.0', digest: 'sha256:1.0.0', result: Installed}]";
     const AFTER_FAILURE: &str = "history: [{image: 'os:1.0.1', result: Failed}, \
                                  {image: 'os:1.0.0', result: Installed}]";
 
@@ -693,7 +762,7 @@ mod withdrawal {
             ("1.0.0 2.0.0", "set os:1.0.0 ", "was withdrawn"),
             (
                 "1.0.0=sha256:rebuilt",
-                "set os:1.0.0@sha256:new ",
+                "set os:1.0.0@sha256:1.0.0 ",
                 "was withdrawn",
             ),
             ("1.0.0 1.1.1", "set os:1.1.1", ""),
