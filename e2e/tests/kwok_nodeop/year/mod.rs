@@ -62,7 +62,7 @@ enum Job {
     Fails,
 }
 
-/// In all other weeks nothing happens, and the Job succeeds.
+/// In all other weeks nothing happens, and the Job succeeds unless the newest release is bad.
 const YEAR: [(u32, Event, Job); 15] = [
     (2, Event::Push(Quality::Good), Job::Succeeds),
     (5, Event::Push(Quality::Broken), Job::Succeeds),
@@ -400,8 +400,10 @@ impl Year {
 async fn year_of_releases_needs_no_administrator() {
     let mut year = Year::new("1.0.0").await;
     for week in 1..=52 {
+        let is_newest_bad = year.publisher.offered.last() != Some(&year.publisher.last_good());
         match YEAR.iter().find(|(number, ..)| *number == week) {
             Some((_, event, job)) => year.play_week(week, Some(*event), *job).await,
+            None if is_newest_bad => year.play_week(week, None, Job::Fails).await,
             None => year.play_week(week, None, Job::Succeeds).await,
         }
     }

@@ -3,8 +3,9 @@
 //! The command runs unattended, so it goes on wherever that cannot make a failure worse. A node
 //! that fails before its command, for example because a PDB blocks its drain, says nothing about
 //! the image, and the upgrade may be tried again. A node that was changed and then rolled back
-//! condemns the image, but is ready for the next one. Any other changed node needs an
-//! administrator, because a new attempt would accept its failure and delete its logs.
+//! condemns the image, but is ready for the next one. Until that comes, each run fails, because the
+//! cluster misses its newest release. Any other changed node needs an administrator, because a new
+//! attempt would accept its failure and delete its logs.
 //!
 //! For example, a drain times out on Sunday at 03:00. The runs until Monday at 03:00 change
 //! nothing, so the failure is visible, and workloads are evicted for it once a day at most. The
@@ -224,6 +225,15 @@ impl Tried {
     }
 }
 
+/// Returns the image of an entry with its digest, if that is known.
+fn pinned_image(entry: &HistoryEntry) -> String {
+    let name = ImageReference::new(&entry.image).without_digest();
+    match entry.image_digest() {
+        Some(digest) => format!("{name}@{digest}"),
+        None => name.to_owned(),
+    }
+}
+
 fn entry_name(entry: &HistoryEntry) -> String {
     short_name(&entry.image, entry.digest.as_deref())
 }
@@ -349,7 +359,7 @@ pub(super) fn decide(
                 // The image is offered again.
                 Stage::Waiting if before.paused => set(image.to_owned()),
                 Stage::RolledBack => {
-                    reasons.push("Its image has failed, and was rolled back.".to_owned());
+                    errors.push(explain_rollback(upgrade));
                     Action::Keep
                 }
                 Stage::Completed | Stage::Waiting | Stage::InProgress => Action::Keep,
@@ -379,6 +389,30 @@ pub(super) fn decide(
         record,
         errors,
     }
+}
+
+/// Returns why the cluster misses the upgrade's image. The status has the cause and the next step.
+fn explain_rollback(upgrade: &Operation) -> String {
+    let image = upgrade.image();
+    let previous = upgrade
+        .status
+        .history
+        .iter()
+        .find(|entry| entry.is_completed() && entry.image != image)
+        .map(|entry| {
+            // A tag that both images share has moved.
+            if ImageReference::new(image).without_digest() == entry.image {
+                pinned_image(entry)
+            } else {
+                entry.image.clone()
+            }
+        });
+    format!(
+        "{image} was rolled back, so the cluster misses this release. {}\nThe next release is \
+         still taken automatically. Until then, each run fails, unless you return all nodes to {}.",
+        upgrade.message(),
+        previous.as_deref().unwrap_or("the previous image")
+    )
 }
 
 fn explain_retagged(image: &str) -> String {

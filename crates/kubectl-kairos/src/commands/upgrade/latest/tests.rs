@@ -968,6 +968,42 @@ mod failures {
     }
 
     #[tokio::test]
+    async fn runs_fail_while_image_is_rolled_back() {
+        for (first, tags, previous, fixed) in [
+            ("os:1.0.0", "1.0.0=sha256:old 1.0.1", "os:1.0.0", "1.0.2"),
+            (
+                "os:stable",
+                "stable",
+                "os:stable@sha256:old",
+                "stable=sha256:fixed",
+            ),
+        ] {
+            let history =
+                format!("history: [{{image: '{first}', digest: 'sha256:old', result: Installed}}]");
+            let mut updated = upgrade("Completed", first, &history);
+            let world = World::new(tags);
+            world.apply(&mut updated).await;
+            let status = format!("{ROLLED_BACK}\n{history}\nmessage: CAUSE. NEXT STEP.");
+            updated.status = upgrade("Failed", first, &status).status;
+            let outcome = world.outcome(&updated).await;
+            let (_, error) = outcome.split_once("error: ").unwrap();
+            check(error, updated.image(), "CAUSE. NEXT STEP.");
+            assert!(error.ends_with(&format!(" {previous}.")), "{error}");
+            assert_eq!(
+                World::new(fixed).plan(&updated).await.unwrap().errors,
+                [""; 0]
+            );
+
+            updated.spec["image"] = json!(previous);
+            for phase in ["Pending", "Completed"] {
+                updated.status = upgrade(phase, previous, &history).status;
+                let plan = world.plan(&updated).await.unwrap();
+                assert_eq!((plan.action, plan.errors), (Action::Keep, Vec::new()));
+            }
+        }
+    }
+
+    #[tokio::test]
     async fn rolled_back_digest_outlives_history() {
         let history = "history: [{image: 'os:stable', digest: 'sha256:bad', result: Failed}]";
         let mut upgrade = upgrade("Failed", "os:stable", &format!("{ROLLED_BACK}\n{history}"));
