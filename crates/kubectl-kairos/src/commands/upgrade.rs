@@ -129,13 +129,31 @@ pub(crate) struct UpgradeArguments {
     /// be repeated. The next image resets this.
     #[arg(long, value_name = "CODE", value_parser = overridable_check)]
     allow: Vec<OverridableCheck>,
+    /// The namespace of osartifact/NAME. Defaults to that of the upgrade.
+    #[arg(long, value_name = "NAMESPACE", requires = "image")]
+    artifact_namespace: Option<String>,
     #[command(flatten, next_help_heading = "Latest release")]
     latest: LatestFlags,
 }
 
 impl UpgradeArguments {
     fn is_latest(&self) -> bool {
-        self.image.is_none()
+        self.latest.latest
+    }
+
+    /// Returns the OSArtifact that stands in for the image. Fails if a flag needs one instead of
+    /// an image.
+    fn artifact_name(&self) -> anyhow::Result<Option<&str>> {
+        let Some(image) = &self.image else {
+            return Ok(None);
+        };
+        let name = from_build::artifact_name(image);
+        anyhow::ensure!(
+            name.is_some() || !self.is_latest() && self.artifact_namespace.is_none(),
+            "--latest and --artifact-namespace can be used with osartifact/NAME, but not with an \
+             image"
+        );
+        Ok(name)
     }
 
     fn name(&self) -> &str {
@@ -210,12 +228,11 @@ pub(crate) async fn run(
     arguments: &UpgradeArguments,
 ) -> anyhow::Result<ExitCode> {
     let mut requested = requested_fields(arguments)?;
-    if let Some(name) = arguments
-        .image
-        .as_deref()
-        .and_then(from_build::artifact_name)
-    {
-        let connection = Connection::open(flags, from_build::PERMISSIONS).await?;
+    if let Some(name) = arguments.artifact_name()? {
+        let mut connection = Connection::open(flags, from_build::PERMISSIONS).await?;
+        if let Some(namespace) = &arguments.artifact_namespace {
+            connection = connection.in_namespace(namespace);
+        }
         requested["image"] = json!(from_build::pushed_image(&connection, name).await?);
     }
     // With an image, a dry run needs no cluster.
@@ -289,13 +306,14 @@ async fn find_upgrade(
         connection.namespace()
     );
     others::ensure_none(connection, arguments, &requested["nodeSelector"]).await?;
+    let image = arguments.image.as_deref().unwrap_or("IMAGE");
     // The labels of a node do not say whether it runs a published image, or one built from that.
     anyhow::ensure!(
         !arguments.is_latest(),
         "there is no nodeopupgrade/{name} in namespace {}, so --latest has no image to follow. \
          Name an image once, with {}.",
         connection.namespace(),
-        connection.command("kubectl kairos upgrade IMAGE")
+        connection.command(&format!("kubectl kairos upgrade {image}"))
     );
     Ok(None)
 }
@@ -318,6 +336,7 @@ async fn update(
         connection,
         &arguments.latest,
         upgrade,
+        requested["image"].as_str(),
         selector,
         &terminal::note,
         now,
@@ -663,6 +682,15 @@ mod tests {
         let upgrade = serde_json::from_value(upgrade).unwrap();
         let preview = timeout(Duration::from_secs(30), read_preview(&connection, &upgrade));
         assert_eq!(preview.await.unwrap().unwrap_err().to_string(), message);
+    }
+
+    #[test]
+    fn latest_takes_build_but_no_image() {
+        let with_build = arguments("osartifact/a --latest --artifact-namespace builds");
+        assert_eq!(with_build.artifact_name().unwrap(), Some("a"));
+        for args in ["os:1 --latest", "os:1 --artifact-namespace builds"] {
+            assert!(arguments(args).artifact_name().is_err(), "{args}");
+        }
     }
 
     #[test]

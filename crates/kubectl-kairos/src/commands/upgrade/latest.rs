@@ -47,9 +47,10 @@ const MAX_ALIASES: usize = 100;
 pub(super) struct LatestFlags {
     /// Instead of IMAGE, give an existing upgrade the release that follows its image: the highest
     /// tag with the same major and Kubernetes minor version, or the current digest of a tag such as
-    /// stable.
-    #[arg(long, conflicts_with = "image")]
-    latest: bool,
+    /// stable. With osartifact/NAME, that build is the release. An upgrade that is in progress or
+    /// needs repair is left alone, and no image is set twice.
+    #[arg(long)]
+    pub(super) latest: bool,
     /// With --latest, the registry and path to query. Prefix it with http:// if it has no TLS.
     /// Defaults to that of spec.image, which keeps its repository in any case.
     #[arg(long, value_name = "REGISTRY", conflicts_with = "image")]
@@ -81,10 +82,12 @@ impl LatestFlags {
 }
 
 /// Decides what to do with an upgrade, and gives `note` the lines that say how its tag was read.
+/// With the image of a `build`, the registry is not asked.
 pub(super) async fn plan(
     connection: &Connection,
     flags: &LatestFlags,
     upgrade: &Operation,
+    build: Option<&str>,
     node_selector: &Value,
     note: &dyn Fn(&str),
     now: Timestamp,
@@ -94,6 +97,8 @@ pub(super) async fn plan(
     let stage = Stage::from_upgrade(upgrade, command)?;
     let lookup = if stage == Stage::InProgress {
         Offer::Nothing("It has started a node, and has to finish first.".to_owned()).into()
+    } else if let Some(image) = build {
+        Offer::from_build(upgrade, stage, image)?.into()
     } else {
         let source = Source::new(flags, upgrade, stage, note)?;
         source.look_up(connection, node_selector).await?

@@ -60,6 +60,10 @@ async fn advice(
 ) -> anyhow::Result<String> {
     let name = other.name_any();
     let namespace = other.namespace().unwrap_or_default();
+    let artifact_namespace = arguments
+        .artifact_namespace
+        .as_deref()
+        .unwrap_or(connection.namespace());
     let connection = connection.in_namespace(&namespace);
     // If the user may list upgrades but not get them, fall back to the listed metadata.
     let metadata = find::metadata(&connection, Kind::Upgrade, &name).await;
@@ -70,8 +74,13 @@ async fn advice(
             "{namespace}/{name}: {tool} manages it. Edit its manifest in Git."
         ));
     }
-    let image = arguments.image.as_deref().unwrap_or("--latest");
-    let mut words = vec!["kubectl", "kairos", "upgrade", image, "--name", &name];
+    let mut words = vec!["kubectl", "kairos", "upgrade"];
+    words.extend(arguments.image.as_deref());
+    words.extend(arguments.is_latest().then_some("--latest"));
+    words.extend(["--name", &name]);
+    if arguments.artifact_name()?.is_some() && artifact_namespace != namespace {
+        words.extend(["--artifact-namespace", artifact_namespace]);
+    }
     // Without these flags, the command would upgrade nodes that the user has not asked for.
     if let Some(selector) = &arguments.rollout.selector {
         words.extend(["--selector", selector]);

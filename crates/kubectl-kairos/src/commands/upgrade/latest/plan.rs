@@ -13,7 +13,7 @@
 //! attempts in a row fail, each run still goes on, but exits with an error until an attempt
 //! completes. Otherwise, the retries would end the alert about a cause that never goes away.
 
-use anyhow::{bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use api_types::ImageReference;
 use api_types::conditions::{Reason, types};
 use api_types::names::ANNOTATION_FINISHED;
@@ -238,7 +238,7 @@ fn entry_name(entry: &HistoryEntry) -> String {
     short_name(&entry.image, entry.digest.as_deref())
 }
 
-/// What the registry has for an upgrade.
+/// What the registry or a build has for an upgrade.
 #[derive(Debug)]
 pub(super) enum Offer {
     /// This image follows that of the upgrade.
@@ -250,6 +250,38 @@ pub(super) enum Offer {
         /// The image of the [preceding attempt](preceding_attempt).
         previous: Option<String>,
     },
+}
+
+impl Offer {
+    /// Treats the image of a successful build like a tag that has moved to its digest. The tag
+    /// itself is no evidence, because it also moves to an image that then fails its tests.
+    pub(super) fn from_build(
+        upgrade: &Operation,
+        stage: Stage,
+        image: &str,
+    ) -> anyhow::Result<Self> {
+        let built = ImageReference::new(image);
+        let repository = ImageReference::new(upgrade.image()).repository();
+        ensure!(
+            built.repository() == repository,
+            "{upgrade} follows {repository}, but the build has pushed {image}. Nothing was \
+             changed. Upgrade to the build once by hand, without --latest."
+        );
+        let digest = built
+            .digest()
+            .with_context(|| format!("the build reports no digest for {image}"))?;
+        Ok(if current_digest(upgrade) == Some(digest) {
+            Self::Nothing(format!("The build is still {digest}."))
+        } else if !Tried::from_upgrade(upgrade).has_digest(digest) {
+            Self::Newer(image.to_owned())
+        } else if stage.heeds_withdrawal(upgrade) {
+            Self::Withdrawn {
+                previous: preceding_attempt(upgrade).map(pinned_image),
+            }
+        } else {
+            Self::Nothing(Tried::explain(image))
+        })
+    }
 }
 
 /// The result of looking for the next image.

@@ -69,6 +69,8 @@ struct World {
     init_tags: Vec<String>,
     /// A part of the paths for which the registry answers with an error.
     broken: Option<&'static str>,
+    /// The image of `osartifact/NAME`, if the command names one.
+    build: Option<&'static str>,
     nodes: Vec<Node>,
     /// The time of the run, in seconds after the end of a finished upgrade.
     seconds: i64,
@@ -173,6 +175,7 @@ impl World {
             &connection,
             &flags,
             upgrade,
+            self.build,
             &selector,
             &note,
             at(self.seconds),
@@ -428,6 +431,48 @@ async fn conflict_is_retried_only_while_unchanged() {
             result.is_ok(),
             is_patched,
             "{generation} {state}: {result:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn build_follows_same_rules_without_registry() {
+    let world = World {
+        build: Some("os:stable@sha256:built"),
+        broken: Some("/v2/"),
+        ..World::default()
+    };
+    let old = "os:stable@sha256:old";
+    let started = "nodeStatuses: {a: {phase: Running}}";
+    let failed = "nodeStatuses: {a: {phase: Failed, state: Unverified}}";
+    let rolled_back = format!("{failed}\nrollback: {{nodes: {{a: {{phase: Completed}}}}}}");
+    let tried = "history: [{image: 'os:stable', digest: 'sha256:built', result: Installed}]";
+    for (phase, image, status, verb, part) in [
+        ("Completed", old, "{}", "set", "os:stable@sha256:built"),
+        (
+            "Completed",
+            "os:stable@sha256:built",
+            "{}",
+            "keep",
+            "is still",
+        ),
+        ("Completed", old, tried, "keep", "tried before"),
+        (
+            "Pending",
+            old,
+            tried,
+            "set os:stable@sha256:built",
+            "withdrawn",
+        ),
+        ("Running", old, started, "keep", "has started"),
+        ("Failed", old, failed, "fail", "has failed"),
+        ("Failed", old, &rolled_back, "set", "sha256:built"),
+        ("Completed", "other:stable", "{}", "fail", "once by hand"),
+    ] {
+        check(
+            &world.outcome(&upgrade(phase, image, status)).await,
+            verb,
+            part,
         );
     }
 }
