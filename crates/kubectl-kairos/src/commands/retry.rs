@@ -45,6 +45,10 @@ pub(crate) struct RetryArguments {
     /// outdated packages, is not empty, or if an exporter has failed.
     #[arg(long, value_name = "FILE", requires = "object")]
     rebuild_if: Option<PathBuf>,
+    /// For the scheduled build of an OSArtifact: build only if the last build or an exporter has
+    /// failed, and wait until the OSArtifact is Ready.
+    #[arg(long, requires = "object", conflicts_with = "rebuild_if")]
+    ensure_ready: bool,
 }
 
 /// Fails if there is nothing to retry.
@@ -159,12 +163,16 @@ pub(crate) async fn run(
     let (connection, name) =
         upgrades::named_or_only(flags, PERMISSIONS, name, Subject::Failed).await?;
     let rebuild_if = arguments.rebuild_if.as_deref();
-    let kinds = match rebuild_if {
-        Some(_) => &[ObjectKind::Artifact],
-        None => ObjectKind::ALL,
+    let kinds = if rebuild_if.is_some() || arguments.ensure_ready {
+        &[ObjectKind::Artifact]
+    } else {
+        ObjectKind::ALL
     };
     let operation = match find::object(&connection, &name, kinds).await? {
         Object::Operation(operation) => *operation,
+        Object::Artifact(artifact) if arguments.ensure_ready => {
+            return artifact::ensure_ready(&connection, &artifact).await;
+        }
         Object::Artifact(artifact) => {
             artifact::run(&connection, &artifact, rebuild_if).await?;
             return Ok(ExitCode::SUCCESS);

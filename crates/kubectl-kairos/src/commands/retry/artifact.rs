@@ -3,8 +3,13 @@
 //! With `--rebuild-if`, this is the step of a scheduled build. The controller cannot see whether
 //! packages have updates, so an earlier container of the Job writes them to a file. The plugin
 //! reads that file itself, because its image has no shell.
+//!
+//! That container runs the last pushed image. If the image is broken or was never pushed, the
+//! container cannot run, and no later Job would get as far as the build. So the Job starts with
+//! `--ensure-ready`, after which the tag names an image that has passed its tests.
 
 use std::path::Path;
+use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
 use api_types::names::{ANNOTATION_REBUILD, ANNOTATION_RETRY};
@@ -12,6 +17,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 use crate::client::connection::Connection;
+use crate::client::watch::watch;
 use crate::output::terminal;
 use crate::state::artifact::Artifact;
 use crate::state::object::ObjectKind;
@@ -90,14 +96,37 @@ impl Request {
     }
 }
 
-/// Requests the build, and returns without waiting for it. Unlike an upgrade, an OSArtifact may be
-/// managed by Git: if the annotation is removed again, no second build starts.
+/// Requests the build, and returns without waiting for it.
 pub(super) async fn run(
     connection: &Connection,
     artifact: &Artifact,
     rebuild_if: Option<&Path>,
 ) -> anyhow::Result<()> {
-    let request = Request::new(artifact, Updates::read(rebuild_if)?)?;
+    request_build(connection, artifact, Updates::read(rebuild_if)?).await?;
+    let follow = connection.command(&format!("kubectl kairos status {artifact} --watch"));
+    terminal::note(&format!("To watch it, run {follow}."));
+    Ok(())
+}
+
+/// Builds again after a failure, and waits for the result, which the exit code shows.
+pub(super) async fn ensure_ready(
+    connection: &Connection,
+    artifact: &Artifact,
+) -> anyhow::Result<ExitCode> {
+    if artifact.has_failed() {
+        request_build(connection, artifact, Updates::None).await?;
+    }
+    watch(connection, ObjectKind::Artifact, artifact.name()).await
+}
+
+/// Unlike an upgrade, an OSArtifact may be managed by Git: if the annotation is removed again, no
+/// second build starts.
+async fn request_build(
+    connection: &Connection,
+    artifact: &Artifact,
+    updates: Updates,
+) -> anyhow::Result<()> {
+    let request = Request::new(artifact, updates)?;
     if let Some(annotation) = request.annotation() {
         let value = Timestamp::now().to_string();
         let patch = json!({"metadata": {"annotations": {annotation: value}}});
@@ -106,8 +135,6 @@ pub(super) async fn run(
             .await?;
     }
     terminal::print(&[format!("{artifact} {}", request.outcome())])?;
-    let follow = connection.command(&format!("kubectl kairos status {artifact} --watch"));
-    terminal::note(&format!("To watch it, run {follow}."));
     Ok(())
 }
 
