@@ -51,7 +51,7 @@ pub(crate) fn exporter_job(
     mount(pod, artifact.read_only_files_volume());
     let status = artifact.status.as_ref();
     if let Some(image) = status.and_then(|status| status.image.as_ref()) {
-        set_pushed_image(pod, image);
+        set_pushed_image(pod, image, pushed_tag(artifact).as_deref());
     }
     schedule(pod, artifact, settings);
     let index = usize::try_from(run.index).unwrap_or_default();
@@ -102,9 +102,21 @@ fn schedule(pod: &mut PodSpec, artifact: &OSArtifact, settings: &Settings) {
     pod.affinity.get_or_insert_default().node_affinity = Some(nodes);
 }
 
+/// Returns the name under which the build pushes its image.
+fn pushed_tag(artifact: &OSArtifact) -> Option<String> {
+    let name = artifact.spec.image.as_ref()?.build_image.as_ref()?;
+    Some(format!(
+        "{}/{}:{}",
+        name.registry, name.repository, name.tag
+    ))
+}
+
 /// Adds the variable with the pushed image to each container. It comes first, so that the
 /// container's own variables can refer to it.
-fn set_pushed_image(pod: &mut PodSpec, image: &str) {
+///
+/// A container that runs the pushed `tag` gets the digest instead. It is a test of this build,
+/// while a node, a mirror or a later push may have another image under that tag.
+fn set_pushed_image(pod: &mut PodSpec, image: &str, tag: Option<&str>) {
     let variable = EnvVar {
         name: ENV_PUSHED_IMAGE.to_owned(),
         value: Some(image.to_owned()),
@@ -118,6 +130,9 @@ fn set_pushed_image(pod: &mut PodSpec, image: &str) {
     {
         let variables = container.env.get_or_insert_default();
         variables.insert(0, variable.clone());
+        if tag.is_some() && container.image.as_deref() == tag {
+            container.image = Some(image.to_owned());
+        }
     }
 }
 

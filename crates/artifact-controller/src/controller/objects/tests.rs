@@ -470,6 +470,20 @@ fn exporter_gets_one_attempt_and_pushed_image() {
 }
 
 #[test]
+fn exporter_tests_pushed_digest() {
+    let mut artifact = artifact(
+        "my",
+        "{image: {ref: base, push: true, buildImage: {registry: r.io, repository: a, tag: new}}, \
+         exporters: [{template: {spec: {initContainers: [{name: test, image: 'r.io/a:new'}], \
+         containers: [{name: compare, image: 'r.io/a:old'}]}}}]}",
+    );
+    artifact.status = Some(yaml("image: r.io/a@sha256:01"));
+    let pod = json!(job(artifact, &settings()))["spec"]["template"]["spec"].take();
+    assert_eq!(pod["initContainers"][0]["image"], "r.io/a@sha256:01");
+    assert_eq!(pod["containers"][0]["image"], "r.io/a:old");
+}
+
+#[test]
 fn storage_request_matches_guide() {
     let guide = include_str!("../../../../../docs/reference/osartifact.md");
     for (spec, row) in [
