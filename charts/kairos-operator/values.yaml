@@ -135,6 +135,9 @@ nodeop:
     digest: ""
   # Default image for NodeOps without spec.image.
   defaultImage: busybox:1.37
+  # Namespaces whose workloads the operator neither waits for nor judges an image by. Their Pods are
+  # still drained, and their PodDisruptionBudgets hold.
+  ignoreWorkloadsIn: []
   priorityClass:
     # Create a PriorityClass for the Pods of operations.
     create: true

@@ -36,6 +36,16 @@ pub struct Args {
     )]
     pub pod_start_seconds: u32,
 
+    /// Namespace whose workloads are not waited for, and cannot fail a node. Their Pods are still
+    /// drained, and their PDBs hold. Repeat the flag or separate names by commas.
+    #[arg(
+        long,
+        env = "IGNORE_WORKLOADS_IN",
+        value_name = "NAMESPACE",
+        value_delimiter = ','
+    )]
+    pub ignore_workloads_in: Vec<String>,
+
     /// Node that the controller runs on. NodeOps take it last of its group. In a Deployment, set it
     /// to spec.nodeName of the downward API.
     #[arg(long, env = "NODE_NAME")]

@@ -6,7 +6,7 @@ pub(crate) mod drain_memory_limit;
 pub(crate) mod memory;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::nodeop::NodeOp;
@@ -58,6 +58,8 @@ pub(crate) struct Context {
     pub settings: BuildSettings,
     /// Seconds that a Pod may fail to start, for example because its image cannot be pulled.
     pub pod_start_seconds: i64,
+    /// The namespaces whose workloads are not waited for, and cannot fail a node.
+    pub ignored_namespaces: BTreeSet<String>,
     /// The node that this controller runs on, if known. An operation takes it last in its group.
     pub own_node: Option<String>,
     /// Results of health checks.

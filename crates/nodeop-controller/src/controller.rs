@@ -129,6 +129,7 @@ fn new_context(requests: Requests, caches: Caches, metrics: Metrics, args: Args)
         caches,
         settings: args.settings,
         pod_start_seconds: args.pod_start_seconds.into(),
+        ignored_namespaces: args.ignore_workloads_in.into_iter().collect(),
         own_node: args.node_name,
         health: HealthChecks::new(args.evaluator),
         metrics,

@@ -1,6 +1,6 @@
 //! Fixtures for the tests of this crate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -142,6 +142,7 @@ pub(crate) fn context(requests: Requests, caches: Caches) -> Context {
             ..settings()
         },
         pod_start_seconds: 600,
+        ignored_namespaces: BTreeSet::new(),
         own_node: None,
         health: HealthChecks::default(),
         metrics: Metrics::register(&mut Registry::default()),
@@ -389,6 +390,13 @@ impl World {
         let (caches, watches) = Watches::new();
         self.context = Arc::new(context(self.context.requests.clone(), caches));
         self.watches = watches;
+    }
+
+    /// Restarts the controller with `--ignore-workloads-in`.
+    pub(crate) fn ignore_workloads_in(&mut self, namespace: &str) {
+        self.restart();
+        let context = Arc::get_mut(&mut self.context).unwrap();
+        context.ignored_namespaces.insert(namespace.to_owned());
     }
 
     /// Lets the API server answer again.

@@ -86,6 +86,7 @@ nodeop:
     repository: operations
     digest: sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
   defaultImage: registry.example.com/busybox:1.37
+  ignoreWorkloadsIn: [lab, tenant]
   priorityClass:
     name: operations
     value: 2000000

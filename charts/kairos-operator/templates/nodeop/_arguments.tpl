@@ -5,6 +5,9 @@
 {{- with .settings.defaultImage }}
 - {{ printf "--default-image=%s" . | quote }}
 {{- end }}
+{{- range .settings.ignoreWorkloadsIn }}
+- --ignore-workloads-in={{ . }}
+{{- end }}
 {{- include "kairos-operator.pull-secret-arguments" $.root }}
 {{- end }}
 

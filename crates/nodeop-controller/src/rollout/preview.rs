@@ -193,6 +193,15 @@ fn cluster_warnings(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
     {
         found.push(blocker(NodeReason::OtherNodesNotReady.into(), message));
     }
+    let ignored = Vec::from_iter(&pass.context.ignored_namespaces);
+    if !ignored.is_empty() && (spec.drains() || spec.reboot_on_success) {
+        let message = format!(
+            "The operator ignores the workloads in these namespaces: {}. They cannot fail a node, \
+             and only their PDBs keep them available.",
+            first_few(&ignored, ", ", ToString::to_string)
+        );
+        found.push(blocker(NodeReason::WorkloadsNotReady.into(), message));
+    }
     let control_plane = pass
         .nodes
         .values()

@@ -11,7 +11,7 @@ use operator_runtime::api::Result;
 use super::pods::{
     is_available, is_crash_looping, may_be_between_crashes, may_crash_again, node_of, pod_id,
 };
-use super::read::{Scope, ready_on_node, visit_pods};
+use super::read::{Scope, is_ignored, ready_on_node, visit_pods};
 use super::record::{MAX_UNREADY, RecordedWorkloads};
 use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
 use crate::annotations::claims::{self, Cordon, Owner, RecordChange, claimed_by};
@@ -51,6 +51,10 @@ pub(crate) async fn record(
                 .any(|other| other.ready.contains_key(workload) && !other.was_unready(pod))
         };
         record.ready = ready_on_node(pass.context, node, min_ready(spec), pass.now).await?;
+        // Ignored workloads must not take the room of the others.
+        record
+            .ready
+            .retain(|workload, _| !is_ignored(pass.context, workload));
         record = record.bounded();
         count_in_cluster(pass, node, &mut record, is_awaited).await?;
         for other in &others {

@@ -34,6 +34,12 @@ pub(crate) enum Scope<'a> {
     Namespace(&'a str),
 }
 
+/// Returns `true` if an administrator has exempted the workload's namespace from all waits. The
+/// namespace is that of the Pod, so no tenant can choose it.
+pub(super) fn is_ignored(context: &Context, workload: &Workload) -> bool {
+    context.ignored_namespaces.contains(&workload.namespace)
+}
+
 /// Calls `visit` with each unfinished Pod in the scope that belongs to a workload.
 pub(crate) async fn visit_pods(
     context: &Context,
@@ -180,8 +186,9 @@ pub(crate) async fn count_matching(
     Ok(pods)
 }
 
-/// Returns all workloads of `record`, DaemonSets first, and the runs of their Ready Pods on the
-/// node. Sends one list request for the DaemonSets, and one for each namespace of the others.
+/// Returns the workloads of `record` that are not ignored, DaemonSets first, and the runs of their
+/// Ready Pods on the node. Sends one list request for the DaemonSets, and one for each namespace of
+/// the others.
 async fn count_each(
     pass: &ReconcileContext<'_>,
     node: &str,
@@ -190,6 +197,10 @@ async fn count_each(
 ) -> Result<(Vec<MissingReplicas>, Runs)> {
     let mut scopes: BTreeMap<Scope<'_>, BTreeMap<&Workload, MissingReplicas>> = BTreeMap::new();
     for (workload, &expected) in &record.ready {
+        // The record may be older than the setting, as in the retry of a failed node.
+        if is_ignored(pass.context, workload) {
+            continue;
+        }
         let scope = if workload.is_daemon_set() {
             Scope::Node(node)
         } else {

@@ -624,3 +624,54 @@ mod soak {
         assert_eq!(world.entry("a").step, Some(NodeStep::Soaking));
     }
 }
+
+mod ignored_namespaces {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_listed_namespace_cannot_fail_node() {
+        for (ignored, expected) in [("shop", NodePhase::Completed), ("lab", NodePhase::Failed)] {
+            let mut world = draining_upgrade(&["a", "b"], &json!({}));
+            world.ignore_workloads_in(ignored);
+            deploy(&world, "DaemonSet", "agent", &["a", "b"], &json!({}));
+            world.reach("a", NodeStep::Verifying).await;
+            set_pod_ready(&world, "agent-0", false);
+            wait_out_workload_timeout(&mut world).await;
+            assert_eq!(world.entry("a").phase, expected);
+        }
+    }
+
+    /// A rollback inherits such a record. With a warning, it would report remaining damage.
+    #[tokio::test(start_paused = true)]
+    async fn workload_recorded_earlier_causes_no_wait_or_warning() {
+        let mut world = broken_daemon_set(&["a", "b"]).await;
+        world.ignore_workloads_in("shop");
+        assert_completes_soon(&mut world).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn drain_waits_only_for_pdbs() {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        world.ignore_workloads_in("shop");
+        deploy(&world, "ReplicaSet", "web", &["a", "a"], &json!({}));
+        deploy(&world, "ReplicaSet", "db", &["a", "b"], &json!({}));
+        set_pdb(&world, "db", Pdb::with_pods(2).requiring(1).healthy(1));
+        world.reach("a", NodeStep::Draining).await;
+        run_for(&mut world, 60).await;
+        let left = ["web-0", "web-1", "db-0"].map(|pod| exists(&world, pod));
+        assert_eq!(left, [false, false, true]);
+        assert_eq!(world.entry("a").step, Some(NodeStep::Draining));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn preview_names_them() {
+        let mut world = rolling(&["a", "b"], &json!({"paused": true}));
+        world.ignore_workloads_in("shop");
+        world.reconcile().await.unwrap();
+        assert_previewed(
+            &world,
+            "warnings",
+            &[("WorkloadsNotReady", "namespaces: shop.")],
+        );
+    }
+}
