@@ -845,7 +845,12 @@ fn resources(named: Option<&ResourceRequirements>) -> ResourceRequirements {
         ),
         ..ResourceRequirements::default()
     };
-    named.cloned().unwrap_or_else(nothing)
+    // A claim refers to `resourceClaims`, which these Pods lack. The API server would reject the
+    // Pod, and with thousands of claims not even answer in time.
+    ResourceRequirements {
+        claims: None,
+        ..named.cloned().unwrap_or_else(nothing)
+    }
 }
 
 fn host_volume() -> Volume {

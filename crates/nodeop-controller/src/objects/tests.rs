@@ -316,3 +316,10 @@ fn spec_text_reaches_only_intended_fields() {
     ];
     insta::assert_snapshot!(all.map(|object| places(&object, &fields)).join("\n\n"));
 }
+
+#[test]
+fn resource_claims_are_left_out() {
+    let named = json!({"limits": {"cpu": "1"}, "claims": [{"name": "gpu"}]});
+    let used = resources(Some(&crate::testing::parse(&named)));
+    assert_eq!(json!(used), json!({"limits": {"cpu": "1"}}));
+}
