@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
+use api_types::Purpose;
 use api_types::agent::NodeRole;
 use api_types::conditions::Reason;
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
@@ -479,6 +480,7 @@ fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
             Some(NodeReason::ControlPlaneNodeLost) => {
                 return Some(Stop::ControlPlaneNodeLost(name.clone()));
             }
+            _ if is_isolated_failure(view, entry) => {}
             _ if view.is_control_plane(name, entry) => has_failed_control_plane = true,
             _ => failed_workers += usize::from(is_failed_worker(entry)),
         }
@@ -489,6 +491,14 @@ fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
     let workers = usize::try_from(scope.workers).unwrap_or_default();
     let max = spec.rollout.max_failures.as_ref()?.rounded_down(workers);
     (has_failed_control_plane || failed_workers > max).then_some(Stop::TooManyFailures)
+}
+
+/// Returns `true` if a failed node does not stop the others. An automatic rollback that has left
+/// one node unchanged, for example because of a PDB, has done no harm. If it stopped, the other
+/// failed nodes would keep the bad image, and nobody may be there to notice.
+fn is_isolated_failure(view: &View<'_>, entry: &NodeStatus) -> bool {
+    view.node_op.purpose() == Purpose::AutomaticRollback
+        && entry.state.is_some_and(|state| !state.is_changed())
 }
 
 /// Returns `true` if no further node will ever start.
@@ -548,7 +558,7 @@ fn workers<'a>(
     // A kubelet must not get newer than its API server.
     if let Some((name, _)) = view
         .control_plane_entries()
-        .find(|(_, entry)| entry.phase == NodePhase::Failed)
+        .find(|(_, entry)| entry.phase == NodePhase::Failed && !is_isolated_failure(view, entry))
         && (spec.reboot_on_success || spec.advanced.require_control_plane)
     {
         return Workers::NeverStart(name);

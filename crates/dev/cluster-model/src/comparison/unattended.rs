@@ -59,11 +59,9 @@ pub struct Morning {
     pub harmed_later: Vec<String>,
     /// The failed nodes that do not run their previous image.
     pub stranded: Vec<String>,
-    /// Whether there are such nodes, and a PDB forbids the eviction of a Pod on each of them that
-    /// is not in `left_out`, or did so until the rollback gave up.
+    /// Whether there are such nodes, and a PDB forbids the eviction of a Pod on each of them, or
+    /// did so until the rollback gave up.
     pub is_held_by_pdb: bool,
-    /// The stranded nodes that the rollback never started, because a PDB had failed it elsewhere.
-    pub left_out: Vec<String>,
     /// Whether there are such nodes, and a broken admission webhook rejects the operator's Pods.
     pub is_held_by_webhook: bool,
     /// The highest number of reboots of any machine.
@@ -150,16 +148,6 @@ pub fn unattended(
         .collect();
     let is_denied =
         |node: &String| was_drain_denied.get(node) == Some(&true) || world.pdb_forbids_drain(node);
-    let has_pdb_failed_rollback = stranded
-        .iter()
-        .any(|node| was_drain_denied.get(node) == Some(&true));
-    let left_out: Vec<String> = stranded
-        .iter()
-        .filter(|node| {
-            has_pdb_failed_rollback && !is_denied(node) && !was_drain_denied.contains_key(*node)
-        })
-        .cloned()
-        .collect();
     Morning {
         kind,
         has_completed: end == Some(End::Completed),
@@ -170,11 +158,7 @@ pub fn unattended(
                 .as_ref()
                 .is_some_and(|then| !then.contains(&app))
         }),
-        is_held_by_pdb: !stranded.is_empty()
-            && stranded
-                .iter()
-                .all(|node| is_denied(node) || left_out.contains(node)),
-        left_out,
+        is_held_by_pdb: !stranded.is_empty() && stranded.iter().all(is_denied),
         is_held_by_webhook: !stranded.is_empty() && world.is_webhook_down(NAMESPACE),
         stranded,
         max_reboots: world

@@ -66,6 +66,10 @@ impl World {
         for (node, entry) in entries(&record.object).filter(|(_, entry)| has_failed(entry)) {
             let work = &record.work[node];
             let has_run = work.jobs > 0 || work.is_inherited;
+            // G12: one node that cannot be rolled back must not strand the others.
+            if record.is_rollback && record.is_upgrade() && !has_run {
+                continue;
+            }
             let never_ready = entry["reason"] == "NodeNotReady" && !has_run && !counts(work);
             workers += usize::from(is_worker(node) && !never_ready);
             control_plane += usize::from(!is_worker(node));

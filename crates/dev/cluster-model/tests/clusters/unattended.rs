@@ -106,9 +106,6 @@ fn stranding(night: &Night, rollback: Rollback) -> Option<&'static str> {
         Release::StartsNoPod => Some("G12 stranded"),
         // A node on which Pods start may pass its verification, so only a rollback takes it back.
         _ if rollback == Rollback::Off => None,
-        _ if morning.is_held_by_pdb && !morning.left_out.is_empty() => {
-            Some("G12 stranded-behind-other-node")
-        }
         _ if morning.is_held_by_pdb => Some("G12 stranded-by-pdb"),
         _ if morning.is_held_by_webhook && webhook_remedy_works(night, rollback) => {
             Some("G12 stranded-by-webhook")

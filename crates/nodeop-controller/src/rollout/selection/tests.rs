@@ -1,4 +1,4 @@
-use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_DO_NOT_DISRUPT};
+use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_DO_NOT_DISRUPT, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::NodeState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
@@ -456,5 +456,29 @@ fn preflight_holds_order_for_five_minutes() {
         let entry = new_entry(NodeStep::Preflight, None, at(-age));
         case.entries.insert("a".to_owned(), entry);
         assert_eq!(case.choose().start, start, "{age}");
+    }
+}
+
+#[test]
+fn automatic_rollback_continues_after_unchanged_node() {
+    let spec = json!({"command": ["/node-agent", "rollback"], "rebootOnSuccess": true});
+    for (label, state, continues) in [
+        (LABEL_NODEOPUPGRADE, NodeState::Unchanged, true),
+        (LABEL_NODEOPUPGRADE, NodeState::NotRebooted, false),
+        ("by-hand", NodeState::Unchanged, false),
+    ] {
+        for first in ["a", "s"] {
+            let mut case = Case::new(&spec, &[first, "b"]);
+            case.node_op
+                .labels_mut()
+                .insert(label.into(), "kairos".into());
+            case.end(first, Some(NodeReason::DrainTimedOut));
+            case.entries.get_mut(first).unwrap().state = Some(state);
+            assert_eq!(
+                case.choose().start == ["b"],
+                continues,
+                "{label} {first} {state:?}"
+            );
+        }
     }
 }
