@@ -110,7 +110,7 @@ fn describe(name: &str, entry: &NodeStatus, node: Option<&Node>) -> String {
         (_, None) => String::new(),
     };
     let cordon = if node.is_some_and(is_cordoned) {
-        "The node is cordoned"
+        "The node was left cordoned"
     } else {
         ""
     };

@@ -132,7 +132,7 @@ pub(crate) async fn fail_suspects(
         marks::set_after_success(pass.context, pass.node_op, &node).await?;
 
         let state = if is_cordoned(&node) {
-            "The node is cordoned"
+            "The node was left cordoned"
         } else {
             "The node is schedulable"
         };

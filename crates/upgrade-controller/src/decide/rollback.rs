@@ -231,7 +231,9 @@ pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
     let may_finish =
         upgrade.spec.rollback_on_failure && Change::classify(upgrade) == Change::NewImage;
     let name = node_op.name_any();
-    let message = if may_finish {
+    let message = if !is_running(node_op) {
+        format!("The edit or retry takes effect once the operator has deleted nodeop/{name}.")
+    } else if may_finish {
         format!(
             "The new image follows when nodeop/{name} has rolled the failed nodes back. To stop \
              that rollback, set spec.rollbackOnFailure to false."

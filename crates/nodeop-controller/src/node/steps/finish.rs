@@ -209,7 +209,9 @@ fn describe(
             Some(CordonOwner::Operation)
                 if node.is_some_and(|node| RecordedWorkloads::from_node(node).evicts_pinned) =>
             {
-                Some("stays cordoned, so evicted Pods that fit no other node stay Pending")
+                Some(
+                    "was left cordoned. Until its uncordon, Pods that fit no other node stay Pending",
+                )
             }
             Some(owner) => Some(describe_cordon(owner)),
             None => (was_cordoned && state.is_some_and(NodeState::is_changed))
@@ -392,12 +394,13 @@ fn describe_state(state: NodeState) -> Option<&'static str> {
     }
 }
 
-/// Completes "the node …". docs/reasons.md says what removes each cordon.
+/// Completes "the node …". The tense is past, because the message outlasts a rollback or an
+/// uncordon by hand. docs/reasons.md says what removes each cordon.
 fn describe_cordon(owner: CordonOwner) -> &'static str {
     match owner {
-        CordonOwner::Operation => "stays cordoned",
-        CordonOwner::EarlierOperation => "stays cordoned after an earlier failure",
-        CordonOwner::Administrator => "stays cordoned, because no operation has set this cordon",
+        CordonOwner::Operation => "was left cordoned",
+        CordonOwner::EarlierOperation => "was left cordoned after an earlier failure",
+        CordonOwner::Administrator => "was left cordoned, because no operation has set this cordon",
     }
 }
 

@@ -17,7 +17,12 @@ async fn failed_preflight_keeps_earlier_cordon() {
         &json!({"terminated": {"exitCode": 1}}),
     );
     world.reconcile().await.unwrap();
-    assert_failed(&world, "b", NodeReason::PreflightFailed, "stays cordoned");
+    assert_failed(
+        &world,
+        "b",
+        NodeReason::PreflightFailed,
+        "was left cordoned",
+    );
     assert_eq!(world.claim_and_cordon("b"), (false, true));
 }
 
@@ -152,7 +157,7 @@ async fn administrator_cordon_appears_in_message() {
     world.reach("a", NodeStep::Running).await;
     world.end_jobs("Complete");
     world.reconcile().await.unwrap();
-    assert!(message(&world, "a").contains("stays cordoned"));
+    assert!(message(&world, "a").contains("was left cordoned"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -297,7 +302,7 @@ async fn failed_node_is_uncordoned_when_concurrent_node_dies() {
 async fn failed_node_is_uncordoned_only_without_substitute() {
     for (nodes, stays_cordoned, text) in [
         (&["a"][..], false, "The node is schedulable"),
-        (&["a", "b"][..], true, "The node stays cordoned"),
+        (&["a", "b"][..], true, "The node was left cordoned"),
     ] {
         let mut world = World::new(&cordon(), nodes);
         world.reach("a", NodeStep::Running).await;
