@@ -204,26 +204,7 @@ fn describe(
         _ => None,
     };
     let complete = |cause: String| {
-        let state = if node.is_some() { entry.state } else { None };
-        let cordon = match entry.cordon {
-            Some(CordonOwner::Operation)
-                if node.is_some_and(|node| RecordedWorkloads::from_node(node).evicts_pinned) =>
-            {
-                Some(
-                    "was left cordoned. Until its uncordon, Pods that fit no other node stay Pending",
-                )
-            }
-            Some(owner) => Some(describe_cordon(owner)),
-            None => (was_cordoned && state.is_some_and(NodeState::is_changed))
-                .then_some("is schedulable"),
-        };
-        // Nothing updates the message of a rollback when its node comes back.
-        let lasting = state.filter(|state| *state != NodeState::Down || !purpose.is_rollback());
-        let facts: Vec<&str> = [lasting.and_then(describe_state), cordon]
-            .into_iter()
-            .flatten()
-            .collect();
-        let facts = (!facts.is_empty()).then(|| format!("The node {}", facts.join(" and ")));
+        let facts = describe_node(purpose, node, entry, was_cordoned);
         // The node agent and the soak name the next step themselves.
         let mut result = StepResult::from(cause.as_str());
         let (cause, next_step) = match (result.next_step.take(), entry.state.zip(reason)) {
@@ -256,7 +237,7 @@ fn describe(
         let next_step = fallback
             .map(|fallback| fallback.describe(name))
             .or(next_step);
-        let afterward = match state {
+        let afterward = match node.and(entry.state) {
             Some(NodeState::Down) if purpose == Purpose::Install => {
                 Some(describe_fallback_of_down_node(entry))
             }
@@ -281,6 +262,34 @@ fn describe(
         StepOutcome::Skipped(why) => StepOutcome::Skipped(complete(why)),
         outcome => outcome,
     }
+}
+
+/// Returns the sentence about the state and the cordon of a node, if there is anything to say.
+fn describe_node(
+    purpose: Purpose,
+    node: Option<&Node>,
+    entry: &NodeStatus,
+    was_cordoned: bool,
+) -> Option<String> {
+    let state = node.and(entry.state);
+    let cordon = match entry.cordon {
+        Some(CordonOwner::Operation)
+            if node.is_some_and(|node| RecordedWorkloads::from_node(node).evicts_pinned) =>
+        {
+            Some("was left cordoned. Until its uncordon, Pods that fit no other node stay Pending")
+        }
+        Some(owner) => Some(describe_cordon(owner)),
+        None => {
+            (was_cordoned && state.is_some_and(NodeState::is_changed)).then_some("is schedulable")
+        }
+    };
+    // Nothing updates the message of a rollback when its node comes back.
+    let lasting = state.filter(|state| *state != NodeState::Down || !purpose.is_rollback());
+    let facts: Vec<&str> = [lasting.and_then(describe_state), cordon]
+        .into_iter()
+        .flatten()
+        .collect();
+    (!facts.is_empty()).then(|| format!("The node {}", facts.join(" and ")))
 }
 
 /// Records on the Node whether an upgrade leaves it unverified.
