@@ -1,4 +1,4 @@
-# Builds your image every Friday, and rolls it out on Sunday if it has changed. See docs/weekly-rebuild.md.
+# Builds your image every Friday, and gives it to the upgrade "kairos" if it has changed. See docs/weekly-rebuild.md.
 # Keep the chart's autoUpdate off: it would follow the tag even if an exporter has failed.
 apiVersion: build.kairos.io/v1alpha2
 kind: OSArtifact
@@ -24,21 +24,17 @@ spec:
         restartPolicy: Never
         containers:
         - name: test
-          image: registry.example.com/kairos/ubuntu:stable
-          imagePullPolicy: Always
-          command: [sh, -ec, "test -f /boot/vmlinuz; smartctl --version"]
----
-apiVersion: operator.kairos.io/v1alpha1
-kind: NodeOpUpgrade
-metadata: {name: kairos, namespace: default}
-spec:
-  image: registry.example.com/kairos/ubuntu:stable  # the CronJob adds the digest
-  paused: true                                      # until the first build has succeeded
-  rollbackOnFailure: true
-  maintenanceWindows:
-  - schedule: "0 2 * * 0"  # every Sunday at 02:00
-    timeZone: Europe/Berlin
-    duration: 3h
+          image: registry.example.com/kairos/ubuntu:stable  # the operator replaces the tag with the digest
+          terminationMessagePolicy: FallbackToLogsOnError   # shows the output of a failed test in the status
+          command:
+          - sh
+          - -ec
+          - |
+            test -f /boot/vmlinuz
+            smartctl --version
+            # Next week, check-packages runs these two in this image.
+            apt-get update --error-on=any
+            apt-get --simulate dist-upgrade
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -55,9 +51,27 @@ spec:
       template:
         spec:
           serviceAccountName: weekly-rebuild
+          automountServiceAccountToken: false  # only the plugin's containers mount the token
           restartPolicy: Never
+          # The node that runs this Pod can use its token.
+          affinity:
+            nodeAffinity:
+              preferredDuringSchedulingIgnoredDuringExecution:
+              - weight: 100
+                preference: &control-plane
+                  matchExpressions: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
+              # If you trust your workers less than your control plane, uncomment the next line.
+              # requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [*control-plane]}
+          tolerations:
+          - {key: node-role.kubernetes.io/control-plane, operator: Exists}
+          - {key: node-role.kubernetes.io/master, operator: Exists}
+          - {key: CriticalAddonsOnly, operator: Exists}
           # Each container starts only if the one before has succeeded.
           initContainers:
+          - name: repair-build
+            image: &plugin registry.example.com/kubectl-kairos:0.1.0  # the registry and tag of your operator
+            args: [retry, osartifact/node-image, --ensure-ready]
+            volumeMounts: [&token {name: token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount}]
           - name: check-packages
             image: registry.example.com/kairos/ubuntu:stable
             imagePullPolicy: Always
@@ -70,32 +84,60 @@ spec:
               sed -n 's/^Inst //p' /work/plan | tee /work/updates
             volumeMounts: [{name: work, mountPath: /work}]
           - name: start-build
-            image: registry.example.com/kubectl-kairos:0.1.0  # the registry and tag of your operator
+            image: *plugin
             args: [retry, osartifact/node-image, --rebuild-if=/work/updates]
-            volumeMounts: [{name: work, mountPath: /work}]
-          - name: await-build
-            image: registry.example.com/kubectl-kairos:0.1.0
-            args: [status, osartifact/node-image, --watch]
+            volumeMounts: [*token, {name: work, mountPath: /work}]
           containers:
           - name: upgrade
-            image: registry.example.com/kubectl-kairos:0.1.0
-            args: [upgrade, --latest, --name=kairos, --detach]
-          volumes: [{name: work, emptyDir: {}}]
+            image: *plugin
+            args:
+            - upgrade
+            - osartifact/node-image
+            - --artifact-namespace=default
+            - --name=kairos
+            - --namespace=default  # the namespace of the upgrade
+            - --latest
+            - --no-create
+            - --detach
+            volumeMounts: [*token]
+          volumes:
+          - {name: work, emptyDir: {}}
+          - name: token
+            projected:
+              sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 3600}
+              - configMap: {name: kube-root-ca.crt}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {apiVersion: v1, fieldPath: metadata.namespace}}]}
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: weekly-rebuild, namespace: default}
 ---
-# Each of these rules amounts to root on the nodes.
+# Each of the two Roles amounts to root on the nodes.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: weekly-rebuild, namespace: default}
 rules:
 - {apiGroups: [build.kairos.io], resources: [osartifacts], resourceNames: [node-image], verbs: [get, patch]}
-- {apiGroups: [operator.kairos.io], resources: [nodeopupgrades], resourceNames: [kairos], verbs: [get, patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata: {name: weekly-rebuild, namespace: default}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weekly-rebuild}
+subjects: [{kind: ServiceAccount, name: weekly-rebuild, namespace: default}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: weekly-upgrade
+  namespace: default  # the namespace of the upgrade
+rules:
+- {apiGroups: [operator.kairos.io], resources: [nodeopupgrades], resourceNames: [kairos], verbs: [get, patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: weekly-upgrade
+  namespace: default  # the namespace of the upgrade
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weekly-upgrade}
 subjects: [{kind: ServiceAccount, name: weekly-rebuild, namespace: default}]

@@ -1,15 +1,17 @@
 //! Plays five weeks with `deploy/examples/weekly-rebuild.yaml`. Each is a Job from its `CronJob`.
 
 use api_types::nodeopupgrade::{NodeOpUpgrade, UpgradePhase};
+use e2e::assets::{self, Tool};
 use e2e::images::{self, Upgrade};
 use e2e::plugin::kairos;
 use e2e::wait::{self, eventually};
 use e2e::world::has_finished;
-use e2e::{objects, operator, progress};
+use e2e::{objects, operator, printed, progress};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
-use kube::api::{ListParams, LogParams};
+use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
+use tokio::process::Command;
 
 use super::fixture::sha256;
 use super::images::in_registry;
@@ -18,16 +20,19 @@ use super::site::Site;
 use super::upgrade::{TIMEOUT, release};
 
 const EXAMPLE: &str = include_str!("../../../deploy/examples/weekly-rebuild.yaml");
+const GUIDE: &str = include_str!("../../../docs/weekly-rebuild.md");
 const PLUGIN_IMAGE: &str = "registry.example.com/kubectl-kairos:0.1.0";
 const ARTIFACT: &str = "node-image";
 const UPGRADE: &str = "kairos";
 
 /// Stands in for apt, with one package. Its mirror is a repository of the test's registry, with a
-/// tag for each version. The program of the package prints its version and the base image, and
-/// crashes in version 7.4.
+/// tag for each version. The program of the package prints its version and the base image.
+/// Version 7.4 breaks apt itself.
 const APT_GET: &str = r#"#!/bin/sh
 set -e
 base=$(cat /etc/base)
+[ ! -e /var/run/secrets/kubernetes.io ] || { echo "the image has got a token"; exit 1; }
+! grep -qs 7.4 /installed || { echo "apt-get: symbol lookup error"; exit 127; }
 case "$*" in
 "update --error-on=any")
     [ "$base" != broken ] || { echo "E: The list of sources could not be read."; exit 100; }
@@ -37,7 +42,7 @@ case "$*" in
 "install -y --no-install-recommends smartmontools")
     version=$(cat /offered)
     echo "$version" > /installed
-    printf '%s\n' '#!/bin/sh' "echo $version on $base" "test $version != 7.4" > /bin/smartctl
+    printf '%s\n' '#!/bin/sh' "echo $version on $base" > /bin/smartctl
     chmod +x /bin/smartctl ;;
 "--simulate dist-upgrade")
     echo "Calculating upgrade..."
@@ -69,6 +74,7 @@ pub(crate) async fn only_changed_and_tested_image_is_rolled_out(site: &Site) {
     publish_package(site, "7.4");
     let failure = week_without_rollout(site).await.unwrap_err();
     assert!(failure.contains("Exporter 0: Container test"), "{failure}");
+    assert!(failure.contains("symbol lookup error"), "{failure}");
     assert_ne!(pushed_digest(site).await, good);
 
     progress("a package changes");
@@ -77,6 +83,7 @@ pub(crate) async fn only_changed_and_tested_image_is_rolled_out(site: &Site) {
     assert_node_runs(site, "7.5 on second").await;
 
     progress("nothing changes");
+    site.cluster.apply_yaml(&manifest()).await.unwrap();
     let digest = pushed_digest(site).await;
     let build = site.fixture.end_ready(ARTIFACT).await.builder_pod;
     week_without_rollout(site).await.unwrap();
@@ -84,8 +91,8 @@ pub(crate) async fn only_changed_and_tested_image_is_rolled_out(site: &Site) {
     assert_eq!(pushed_digest(site).await, digest);
 }
 
-/// Returns the example with a registry that has no TLS, and a window that is always open. It also
-/// gets a build context, which must not keep the quiet week from reusing the image.
+/// Returns the example with a registry that has no TLS. It also gets a build context, which must
+/// not keep the quiet week from reusing the image.
 fn manifest() -> String {
     [
         ("registry.example.com/kairos/", format!("{PUSHED}/kairos/")),
@@ -98,10 +105,6 @@ fn manifest() -> String {
             "push: true\n    pushInsecureRegistry: true".to_owned(),
         ),
         (
-            "--latest,",
-            format!("--latest, '--registry=http://{PUSHED}/kairos',"),
-        ),
-        (
             "ociSpec:",
             "ociSpec:\n      buildContextVolume: context".to_owned(),
         ),
@@ -110,7 +113,6 @@ fn manifest() -> String {
             "volumes: [{name: context, configMap: {name: kube-root-ca.crt}}]\n  exporters:"
                 .to_owned(),
         ),
-        ("0 2 * * 0", "0 * * * *".to_owned()),
         // The test starts the Jobs.
         ("0 3 * * 5", "0 0 29 2 *".to_owned()),
     ]
@@ -121,18 +123,44 @@ fn manifest() -> String {
     })
 }
 
-/// Runs the commands of docs/weekly-rebuild.md.
+/// Returns the line of docs/weekly-rebuild.md that starts with this text.
+fn command(start: &str) -> &'static str {
+    GUIDE.lines().find(|line| line.starts_with(start)).unwrap()
+}
+
+/// Follows the guide in a cluster that already has an upgrade with settings of its own.
 async fn set_up(site: &Site) {
     let plugin = operator::controller_image(operator::PLUGIN).unwrap();
     site.nodes.images().put(PLUGIN_IMAGE, plugin).unwrap();
     site.fixture.volume(&format!("{ARTIFACT}-artifacts")).await;
+    let existing = json!({
+        "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeOpUpgrade",
+        "metadata": {"name": UPGRADE},
+        "spec": {
+            "image": upgrade(site).await.spec.image,
+            "nodeSelector": {"matchLabels": {"kubernetes.io/os": "linux"}},
+            "maintenanceWindows": [{"schedule": "0 * * * *", "duration": "3h"}],
+            "minReadySeconds": 1, "imagePullSecrets": [{"name": "registry"}],
+        },
+    });
+    site.cluster
+        .apply_yaml(&existing.to_string())
+        .await
+        .unwrap();
+    let mut expected = upgrade(site).await.spec;
+
     site.cluster.apply_yaml(&manifest()).await.unwrap();
-    for args in [
-        &["status", "osartifact/node-image", "--watch"][..],
-        &["resume", UPGRADE],
-    ] {
-        kairos(&site.cluster, &site.fixture.namespace, TIMEOUT, args).await;
-    }
+    let args: Vec<&str> = command("kubectl kairos upgrade")
+        .split(' ')
+        .skip(2)
+        .collect();
+    kairos(&site.cluster, &site.fixture.namespace, TIMEOUT, &args).await;
+    expected.image = format!(
+        "{PUSHED}/kairos/ubuntu:stable@{}",
+        pushed_digest(site).await
+    );
+    expected.rollback_on_failure = true;
+    assert_eq!(upgrade(site).await.spec, expected);
     assert_eq!(site.fixture.end_ready(ARTIFACT).await.warnings, []);
 }
 
@@ -163,7 +191,7 @@ async fn upgrade(site: &Site) -> NodeOpUpgrade {
     upgrades.get(UPGRADE).await.unwrap()
 }
 
-/// Runs the Job. If it fails, returns the log of the container that has failed.
+/// Runs the Job. If it fails, returns what the guide's command shows.
 async fn run_job(site: &Site) -> Result<(), String> {
     let (client, namespace) = (&site.fixture.client, &site.fixture.namespace);
     let cron_jobs = Api::<CronJob>::namespaced(client.clone(), namespace);
@@ -189,22 +217,13 @@ async fn run_job(site: &Site) -> Result<(), String> {
     if status.phase.as_deref() == Some("Succeeded") {
         return Ok(());
     }
-    let failed = [&status.init_container_statuses, &status.container_statuses]
-        .into_iter()
-        .flatten()
-        .flatten()
-        .find(|container| {
-            let end = container
-                .state
-                .as_ref()
-                .and_then(|state| state.terminated.as_ref());
-            end.is_some_and(|end| end.exit_code != 0)
-        });
-    let params = LogParams {
-        container: failed.map(|container| container.name.clone()),
-        ..LogParams::default()
-    };
-    Err(pods.logs(&pod.name_any(), &params).await.unwrap())
+    let logs = command("kubectl logs").replace("first-rebuild", &job.name_any());
+    let output = Command::new(assets::tool(Tool::Kubectl).unwrap())
+        .args(logs.split(' ').skip(1))
+        .env("KUBECONFIG", site.cluster.kubeconfig())
+        .output()
+        .await;
+    Err(printed::text(&output.unwrap()))
 }
 
 /// Runs the Job, and checks that it neither edits the upgrade nor makes the node reboot.
