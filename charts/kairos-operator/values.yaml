@@ -160,7 +160,8 @@ upgrade:
     digest: ""
 
 # A CronJob that gives one existing NodeOpUpgrade the latest release. Its Pod takes its resources,
-# scheduling, labels and annotations from defaults.
+# scheduling, labels and annotations from defaults. It prefers a control-plane node, unless you set
+# a preferred nodeAffinity.
 autoUpdate:
   # Create the CronJob. Its token, and push access to the image's repository, each amount to root on
   # the nodes.

@@ -9,6 +9,8 @@ components:
 - ../artifact-controller
 - ../upgrade-controller
 - ../node-labeller
+# If you trust your workers less than your control plane:
+# - ../policies/control-plane-only
 # Your registry, and the tag that `cargo xtask image` has printed.
 # images:
 # - {name: nodeop-controller, newName: registry.example.com/kairos/nodeop-controller, newTag: TAG}

@@ -86,7 +86,12 @@ spec:
           {{- with .Values.imagePullSecrets }}
           imagePullSecrets: {{ toJson . }}
           {{- end }}
-          {{- range $field, $value := pick $defaults "affinity" "nodeSelector" "priorityClassName" }}
+          {{- /* A kubelet can get the token of each Pod that it attracts. */}}
+          {{- $role := dict "key" "node-role.kubernetes.io/control-plane" "operator" "Exists" }}
+          {{- $term := dict "weight" 100 "preference" (dict "matchExpressions" (list $role)) }}
+          {{- $preferred := dict "preferredDuringSchedulingIgnoredDuringExecution" (list $term) }}
+          affinity: {{ merge (deepCopy ($defaults.affinity | default dict)) (dict "nodeAffinity" $preferred) | toJson }}
+          {{- range $field, $value := pick $defaults "nodeSelector" "priorityClassName" }}
           {{- if $value }}
           {{ $field }}: {{ toJson $value }}
           {{- end }}

@@ -1,10 +1,12 @@
 //! Tests the kustomize output for the `deploy` directory.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
 
 use e2e::assets::{self, Tool};
 use e2e::chart;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 fn run(command: &mut Command) -> String {
@@ -64,5 +66,61 @@ fn image_override_reaches_created_pods() {
         let (_, after) = built.split_once(&format!("- name: {variable}\n")).unwrap();
         let value = after.lines().next().unwrap();
         assert!(value.contains(image), "{variable}: {value}");
+    }
+}
+
+/// Returns the Pod spec of each Deployment and `CronJob`, by its name.
+fn pod_specs(manifests: &str) -> BTreeMap<String, Value> {
+    super::documents(manifests)
+        .iter()
+        .filter_map(|object| {
+            let owner = object.pointer("/spec/jobTemplate").unwrap_or(object);
+            let name = object["metadata"]["name"].as_str()?.to_owned();
+            Some((name, owner.pointer("/spec/template/spec")?.clone()))
+        })
+        .collect()
+}
+
+/// `node_untrusted` shows the effect of the Helm values.
+#[test]
+fn control_plane_component_matches_helm_values() {
+    let directory = copy();
+    let deploy = directory.path().join("deploy");
+    let values = deploy.join("policies/control-plane-only/values.yaml");
+    let values = format!("--values={}", values.display());
+    let by_helm = pod_specs(&super::render(&[&values, "--set=autoUpdate.enabled=true"]));
+
+    let weekly = fs::read_to_string(deploy.join("examples/weekly-rebuild.yaml")).unwrap();
+    fs::write(deploy.join("default/weekly.yaml"), &weekly).unwrap();
+    let path = deploy.join("default/kustomization.yaml");
+    let edited = fs::read_to_string(&path)
+        .unwrap()
+        .replace("# - ../policies", "- ../policies")
+        .replace("- ../crds", "- weekly.yaml");
+    fs::write(path, edited).unwrap();
+    let by_kustomize = pod_specs(&build(deploy.join("default").to_str().unwrap()));
+    assert_eq!(by_kustomize.len(), 5);
+    let by_hand = pod_specs(&weekly.replace("# required", "required"));
+    for (name, pod) in by_kustomize.iter().chain(&by_hand) {
+        assert_eq!(pod["affinity"], by_helm[name]["affinity"], "{name}");
+    }
+    let [found, expected] = [by_kustomize, by_helm].map(|pods| {
+        let arguments = &pods["artifact-controller"]["containers"][0]["args"];
+        arguments.to_string().replace(' ', "")
+    });
+    assert_eq!(found, expected);
+}
+
+/// A k0s cluster may have no control-plane node, so the default must not require one.
+#[test]
+fn scheduled_jobs_only_prefer_control_plane() {
+    let weekly = include_str!("../../../deploy/examples/weekly-rebuild.yaml");
+    let role = json!({"key": "node-role.kubernetes.io/control-plane", "operator": "Exists"});
+    let terms = json!([{"weight": 100, "preference": {"matchExpressions": [role]}}]);
+    for manifests in [weekly, &super::render(&["--set=autoUpdate.enabled=true"])] {
+        assert_eq!(
+            pod_specs(manifests)["kairos-auto-update"]["affinity"]["nodeAffinity"],
+            json!({"preferredDuringSchedulingIgnoredDuringExecution": terms})
+        );
     }
 }
