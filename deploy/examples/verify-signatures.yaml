@@ -22,6 +22,11 @@ spec:
           replace this with your cosign.pub
           -----END PUBLIC KEY-----
   validations:
+  # For a tag, a registry could show Kyverno one image and the node another.
+  - expression: >-
+      (object.spec.containers + object.spec.?initContainers.orValue([]))
+      .all(container, container.image.contains('@sha256:'))
+    message: every image must be named by its digest
   - expression: >-
       (images.containers + images.?initContainers.orValue([]))
       .all(image, verifyImageSignatures(image, [attestors.owner]) > 0)

@@ -189,42 +189,18 @@ async fn kyverno_admits_only_signed_images() {
     });
     fixture.write("policy.yaml", &policy.to_string());
 
+    let tag = format!("{}/signed:latest", fixture.port.address);
+    let with_both = signed.replace('@', ":latest@");
+    let verified = "kairos-operations";
     let cases = [
-        (
-            "signed",
-            "kairos-operations",
-            &signed,
-            &signed,
-            Some("pass"),
-        ),
-        (
-            "unsigned",
-            "kairos-operations",
-            &signed,
-            &unsigned,
-            Some("fail"),
-        ),
-        (
-            "other-key",
-            "kairos-operations",
-            &signed,
-            &foreign,
-            Some("fail"),
-        ),
-        (
-            "unsigned-agent",
-            "kairos-operations",
-            &unsigned,
-            &signed,
-            Some("fail"),
-        ),
-        (
-            "by-exporter",
-            "kairos-operations",
-            &signed,
-            &built,
-            Some("pass"),
-        ),
+        ("signed", verified, &signed, &signed, Some("pass")),
+        ("unsigned", verified, &signed, &unsigned, Some("fail")),
+        ("other-key", verified, &signed, &foreign, Some("fail")),
+        ("unsigned-agent", verified, &unsigned, &signed, Some("fail")),
+        ("by-exporter", verified, &signed, &built, Some("pass")),
+        ("tag", verified, &signed, &tag, Some("fail")),
+        ("agent-by-tag", verified, &tag, &signed, Some("fail")),
+        ("by-updater", verified, &signed, &with_both, Some("pass")),
         ("other-namespace", "default", &unsigned, &unsigned, None),
     ];
     let pods = cases.map(|(name, namespace, agent, image, _)| {
