@@ -36,6 +36,7 @@ mod node_nodeop;
 mod node_reboot;
 mod node_release;
 mod node_single;
+mod node_untrusted;
 mod node_upgrade;
 mod observe_controllers;
 mod vm_rollback;

@@ -95,7 +95,7 @@ impl<'a> AutoUpdate<'a> {
         // The spec has only an image, as most users write it.
         let upgrade = json!({"metadata": {"name": NAME}, "spec": {"image": image(FIRST)}});
         world.create::<NodeOpUpgrade>(upgrade).await;
-        updates.finishes(FIRST, UpgradePhase::Completed).await;
+        finishes(world, &image(FIRST), UpgradePhase::Completed).await;
         updates.has_label("kairos.io/release", FIRST).await;
         updates
     }
@@ -103,16 +103,15 @@ impl<'a> AutoUpdate<'a> {
     pub(crate) async fn new_release_is_installed_once(&self) {
         self.publish(GOOD, Upgrade::Works);
         // The mirror has no kairos-init.
-        self.run_job("Succeeded", "that Kairos has not approved")
-            .await;
-        self.finishes(GOOD, UpgradePhase::Completed).await;
+        run_job(self.world, "Succeeded", "that Kairos has not approved").await;
+        finishes(self.world, &image(GOOD), UpgradePhase::Completed).await;
         let running = self
             .nodes
             .get(NODE)
             .unwrap()
             .written_file("etc/kairos-release");
         assert_eq!(running, Some(release(GOOD)));
-        self.run_job("Succeeded", "has no newer release").await;
+        run_job(self.world, "Succeeded", "has no newer release").await;
         assert_eq!(self.upgrade().await.metadata.generation, Some(2));
     }
 
@@ -122,12 +121,12 @@ impl<'a> AutoUpdate<'a> {
         let namespace = self.world.name();
         let reboots = ends(self.nodes).len();
         self.publish(BAD, Upgrade::StartsNoPod);
-        self.run_job("Succeeded", "kairos edited").await;
+        run_job(self.world, "Succeeded", "kairos edited").await;
         fallback::node_comes_back_without_operator(self.world, self.nodes, &release(GOOD)).await;
-        self.finishes(BAD, UpgradePhase::Failed).await;
+        finishes(self.world, &image(BAD), UpgradePhase::Failed).await;
         self.has_label("kairos.io/boot-state", "passive").await;
         self.publish(FIXED, Upgrade::Works);
-        self.run_job("Failed", "kairos has failed").await;
+        run_job(self.world, "Failed", "kairos has failed").await;
         assert_eq!(self.upgrade().await.spec.image, image(BAD));
         fallback::late_rollback_only_verifies(self.world).await;
 
@@ -153,7 +152,7 @@ impl<'a> AutoUpdate<'a> {
                 self.upgrade().await.status?.preview
             })
             .await;
-        self.run_job("Succeeded", "The upgrade stays paused").await;
+        run_job(self.world, "Succeeded", "The upgrade stays paused").await;
         assert_eq!(self.upgrade().await.spec.image, image(FIXED));
         assert_eq!(ends(self.nodes).len(), reboots + 2);
     }
@@ -201,51 +200,8 @@ impl<'a> AutoUpdate<'a> {
         }
     }
 
-    /// Runs the Job, and checks the phase and the log of its Pod.
-    async fn run_job(&self, phase: &str, expected: &str) {
-        let client = || self.world.client.clone();
-        let cron_job = Api::<CronJob>::namespaced(client(), NAMESPACE)
-            .get("kairos-auto-update")
-            .await;
-        let spec = &json!(cron_job.unwrap())["spec"]["jobTemplate"]["spec"];
-        let job = json!({"metadata": {"generateName": "update-"}, "spec": spec});
-        let job: Job = objects::create(&Api::namespaced(client(), NAMESPACE), job).await;
-        let pods: Api<Pod> = Api::namespaced(client(), NAMESPACE);
-        let of_job = ListParams::default().labels(&format!("job-name={}", job.name_any()));
-        let (pod, found) = wait::eventually("the Job has ended", async || {
-            let pod = pods.list(&of_job).await.unwrap().items.pop()?;
-            let phase = pod.status.as_ref()?.phase.clone()?;
-            ["Succeeded", "Failed"]
-                .contains(&&*phase)
-                .then_some((pod, phase))
-        })
-        .await;
-        // The node may be rebooting already.
-        let log = wait::eventually("the log is read", async || {
-            pods.logs(&pod.name_any(), &LogParams::default()).await.ok()
-        })
-        .await;
-        println!("{found}:\n{log}");
-        assert_eq!(found, phase);
-        assert!(log.contains(expected), "{expected}");
-    }
-
     async fn upgrade(&self) -> NodeOpUpgrade {
         self.world.api::<NodeOpUpgrade>().get(NAME).await.unwrap()
-    }
-
-    async fn finishes(&self, version: &str, phase: UpgradePhase) {
-        let is_done = wait::within(4 * TIMEOUT, async || {
-            let status = self.upgrade().await.status.unwrap_or_default();
-            has_finished(&status)
-                && status
-                    .history
-                    .first()
-                    .is_some_and(|last| last.image == image(version))
-        })
-        .await;
-        let status = self.upgrade().await.status.unwrap();
-        assert!(is_done && status.phase == Some(phase), "{status:#?}");
     }
 
     async fn has_label(&self, key: &str, value: &str) {
@@ -254,4 +210,49 @@ impl<'a> AutoUpdate<'a> {
         })
         .await;
     }
+}
+
+/// Runs the Job, and checks the phase and the log of its Pod.
+pub(crate) async fn run_job(world: &World<NodeOp>, phase: &str, expected: &str) {
+    let client = || world.client.clone();
+    let cron_job = Api::<CronJob>::namespaced(client(), NAMESPACE)
+        .get("kairos-auto-update")
+        .await;
+    let spec = &json!(cron_job.unwrap())["spec"]["jobTemplate"]["spec"];
+    let job = json!({"metadata": {"generateName": "update-"}, "spec": spec});
+    let job: Job = objects::create(&Api::namespaced(client(), NAMESPACE), job).await;
+    let pods: Api<Pod> = Api::namespaced(client(), NAMESPACE);
+    let of_job = ListParams::default().labels(&format!("job-name={}", job.name_any()));
+    let (pod, found) = wait::eventually("the Job has ended", async || {
+        let pod = pods.list(&of_job).await.unwrap().items.pop()?;
+        let phase = pod.status.as_ref()?.phase.clone()?;
+        ["Succeeded", "Failed"]
+            .contains(&&*phase)
+            .then_some((pod, phase))
+    })
+    .await;
+    // The node may be rebooting already.
+    let log = wait::eventually("the log is read", async || {
+        pods.logs(&pod.name_any(), &LogParams::default()).await.ok()
+    })
+    .await;
+    println!("{found}:\n{log}");
+    assert_eq!(found, phase);
+    assert!(log.contains(expected), "{expected}");
+}
+
+/// Waits until the upgrade has finished with this image, and checks its phase.
+pub(crate) async fn finishes(world: &World<NodeOp>, image: &str, phase: UpgradePhase) {
+    let upgrade = async || world.api::<NodeOpUpgrade>().get(NAME).await.unwrap();
+    let is_done = wait::within(4 * TIMEOUT, async || {
+        let status = upgrade().await.status.unwrap_or_default();
+        has_finished(&status)
+            && status
+                .history
+                .first()
+                .is_some_and(|last| last.image == image)
+    })
+    .await;
+    let status = upgrade().await.status.unwrap();
+    assert!(is_done && status.phase == Some(phase), "{status:#?}");
 }

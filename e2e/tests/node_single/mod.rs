@@ -2,7 +2,7 @@
 //! automatic upgrades, while the node runs the controllers and a database that cannot move
 //! elsewhere.
 
-mod auto_update;
+pub(crate) mod auto_update;
 mod fallback;
 
 use api_types::nodeop::{NodeOp, Phase};
