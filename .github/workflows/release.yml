@@ -54,7 +54,7 @@ jobs:
       with:
         persist-credentials: false
     - run: |
-        cargo install cargo-auditable --locked
+        cargo install cargo-auditable --version 0.7.7 --locked
         export KAIROS_OPERATOR_VERSION="${GITHUB_REF_NAME#v}"
         mkdir plugin
         for machine in aarch64:arm64 x86_64:amd64; do
