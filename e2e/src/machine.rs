@@ -33,7 +33,7 @@ use crate::world::has_finished;
 use crate::{chart, objects, progress, wait};
 use page::Workstation;
 pub use versions::{
-    BREAKS_APPLICATION, DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST, NEXT, NODE,
+    BAD_SETTING, BREAKS_APPLICATION, DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST, NEXT, NODE,
     PERSISTENT_FILE, STARTS_NO_POD, image,
 };
 
@@ -428,13 +428,12 @@ fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
         layer.file("usr/lib/sysctl.d/99-no-pod.conf", 0o644, setting)
     })?;
     put(BREAKS_APPLICATION, &|layer| {
-        layer
-            .file(
-                "usr/lib/sysctl.d/99-memory.conf",
-                0o644,
-                b"vm.swappiness = 99\n",
-            )?
-            .file(PERSISTENT_FILE, 0o644, b"blacklist floppy\n")
+        let (path, setting) = BAD_SETTING;
+        layer.file(path, 0o644, setting.as_bytes())?.file(
+            PERSISTENT_FILE,
+            0o644,
+            b"blacklist floppy\n",
+        )
     })?;
     let node_binary = match system.distribution().release() {
         None => "usr/bin/kubelet".to_owned(),

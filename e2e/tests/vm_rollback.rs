@@ -25,12 +25,16 @@ const LOADED_EXTENSIONS: &str = "ls /run/extensions";
 #[tokio::test(flavor = "multi_thread")]
 async fn machine_returns_to_good_image() {
     let mut fixture = Fixture::start("rollback").await.unwrap();
-    rollback_restores_application(&mut fixture).await;
+    rollback_restores_application(&mut fixture, INSTALLED).await;
+    assert_eq!(fixture.booted().await.unwrap(), "v3.6.0 COS_PASSIVE");
+    let survives = format!("test -e /{PERSISTENT_FILE}");
+    fixture.machine.run(&survives).await.unwrap();
     restart_and_retry_keep_good_image(&mut fixture).await;
     println!("{}", fixture.times);
 }
 
-async fn rollback_restores_application(fixture: &mut Fixture) {
+/// Upgrades a machine that runs the version `running` to an image that breaks an application.
+pub(crate) async fn rollback_restores_application(fixture: &mut Fixture, running: &str) {
     deploy_application(fixture).await;
     wait_for_application(fixture).await;
     let upgrade = Upgrade {
@@ -41,12 +45,9 @@ async fn rollback_restores_application(fixture: &mut Fixture) {
     let entry = fixture.upgrade(&upgrade).await.unwrap();
     fixture.times.end("rollbackOnFailure");
     assert_eq!(entry.reason, Some(NodeReason::WorkloadsNotReady));
-    let expected = format!("previous image. It runs {}.", fixture.reported(INSTALLED));
+    let expected = format!("previous image. It runs {}.", fixture.reported(running));
     assert!(entry.message.unwrap().contains(&expected));
-    assert_eq!(fixture.booted().await.unwrap(), "v3.6.0 COS_PASSIVE");
     wait_for_application(fixture).await;
-    let survives = format!("test -e /{PERSISTENT_FILE}");
-    fixture.machine.run(&survives).await.unwrap();
     fixture.kubectl("delete deployment search").await.unwrap();
 }
 

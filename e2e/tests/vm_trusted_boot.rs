@@ -3,8 +3,13 @@
 
 use api_types::nodeop::{NodeReason, NodeStatus};
 use e2e::images::{Image, ImageConfig, Store};
-use e2e::machine::{DOES_NOT_BOOT, Fixture, INSTALLED, LATEST, NEXT, Upgrade, image};
+use e2e::machine::{
+    BAD_SETTING, BREAKS_APPLICATION, DOES_NOT_BOOT, Fixture, INSTALLED, LATEST, NEXT, Upgrade,
+    image,
+};
 use e2e::nodes::{BootMode, Signing, System};
+
+use crate::vm_rollback::rollback_restores_application;
 
 const NOT_SIGNED: &str = "v3.6.1";
 const OTHER_KEY: &str = "v3.6.2";
@@ -68,6 +73,10 @@ fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
         let layer = system.signed_layer(&release(version), signing)?;
         store.put_on(&image(version), &installed, layer)?;
     }
+    let layer = system.with_file(BAD_SETTING, || {
+        system.signed_layer(&release(BREAKS_APPLICATION), good)
+    })?;
+    store.put_on(&image(BREAKS_APPLICATION), &installed, layer)?;
     Ok(())
 }
 
@@ -158,6 +167,10 @@ async fn good_system_survives_upgrades_and_fallback() {
     fixture.machine.reboot().await.unwrap();
     fixture.times.end("reboot after the rollback");
     assert_eq!(run(&fixture, STATE).await, fallen_back);
+
+    rollback_restores_application(&mut fixture, NEXT).await;
+    assert_eq!(run(&fixture, STATE).await, fallen_back);
+    assert_eq!(fixture.published_digest().await.unwrap(), good_digest);
     assert_eq!(run(&fixture, PROTECTION).await, "1 2");
 
     println!("{}", fixture.times);

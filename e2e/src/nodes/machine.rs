@@ -291,6 +291,19 @@ impl System {
         fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))
     }
 
+    /// Calls `make` while the system has a further file, given as its path and its content.
+    pub fn with_file(
+        &self,
+        (path, content): (&str, &str),
+        make: impl FnOnce() -> anyhow::Result<Image>,
+    ) -> anyhow::Result<Image> {
+        let path = self.root.join(path);
+        fs::write(&path, content)?;
+        let image = make();
+        fs::remove_file(path)?;
+        image
+    }
+
     /// Returns an image layer with another release file, and with signed files that contain it
     /// (blocking). Only for Trusted Boot.
     pub fn signed_layer(&self, release: &str, signing: Signing) -> anyhow::Result<Image> {
