@@ -106,8 +106,8 @@ impl Fixture {
                     Workstation::with_plugin(&machine.inner_kubeconfig()?, home, &machine)?;
                 (workstation, Vec::new())
             }
-            Distribution::K3s(k3s) => {
-                let workstation = Workstation::for_k3s(&cluster, home, &machine, k3s)?;
+            Distribution::K3s(_) => {
+                let workstation = Workstation::for_k3s(home, &machine)?;
                 workstation
                     .follow(&machine, "Install the operator", "")
                     .await?;
@@ -417,6 +417,9 @@ fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
         let layer = layer.file("etc/kairos-release", 0o644, release.as_bytes())?;
         store.put_on(&image(version), &installed, change(layer)?)
     };
+    if let Some(kubernetes) = system.distribution().release() {
+        store.put_blobs(&published_name(&release, kubernetes)?, &installed)?;
+    }
     put(NEXT, &Ok)?;
     put(LATEST, &Ok)?;
     put(DOES_NOT_BOOT, &|layer| {
@@ -447,6 +450,21 @@ fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
         )
     })?;
     Ok(())
+}
+
+/// Returns the name under which Kairos would publish the system with this release file.
+fn published_name(release: &str, kubernetes: &Release) -> anyhow::Result<String> {
+    let debian = release
+        .lines()
+        .find_map(|line| line.strip_prefix("KAIROS_FLAVOR_RELEASE="))
+        .context("the release file has no KAIROS_FLAVOR_RELEASE")?;
+    Ok(format!(
+        "{}/published/debian:{}-standard-amd64-generic-{INSTALLED}-{}-{}",
+        versions::REGISTRY,
+        debian.trim_matches('"'),
+        kubernetes.name,
+        kubernetes.version.replace('+', "-")
+    ))
 }
 
 /// The time of each step, for a table.

@@ -122,7 +122,7 @@ async fn machine_upgrades_and_falls_back() {
 
     let report = format!("Upgraded {}", fixture.reported(NEXT));
     if let Some(images) = images {
-        assert!(images.contains("quay.io/kairos/debian:"), "{images}");
+        assert!(images.contains("/published/debian:"), "{images}");
     }
     assert!(preview.contains("The node can be upgraded."), "{preview}");
     assert!(!preview.contains("has no automatic fallback"), "{preview}");

@@ -2,21 +2,18 @@
 //! reach it.
 
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 use std::{env, fs};
 
 use anyhow::{Context as _, bail, ensure};
-use serde_json::json;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::versions::{NEXT, NODE, REGISTRY};
-use crate::assets::{self, Release, Tool};
-use crate::cluster::Cluster;
-use crate::nodes::{Authority, GATEWAY, Machine};
-use crate::supervisor::Process;
+use super::versions::{NODE, REGISTRY};
+use crate::assets::{self, Tool};
+use crate::nodes::Machine;
 use crate::{chart, operator};
 
 const PAGE: &str = include_str!("../../../docs/one-node.md");
@@ -26,13 +23,14 @@ const COMMAND: Duration = Duration::from_mins(40);
 const INSTALLATION: &str = "KAIROS_E2E_K3S_INSTALLATION";
 /// Shell setup that adapts the documented commands to the test. Unlike on an administrator's
 /// workstation, ssh uses the test's key, `cargo xtask test` has built the installation bundle, and
-/// [`published_images`] replaces quay.io. `ip netns exec` creates a mount namespace, so the host's
-/// /etc/hosts is unchanged.
+/// the test's registry replaces quay.io.
 const SHELL_PRELUDE: &str = r#"set -e
-[ ! -e hosts ] || mount --bind hosts /etc/hosts
 ssh() { command ssh $SSH_OPTIONS "$@"; }
 scp() { command scp $SSH_OPTIONS "$@"; }
-kubectl() { "$KUBECTL" "$@"; }
+kubectl() {
+    [ "$*" != 'kairos images' ] || set -- "$@" "--registry=http://$REGISTRY/published"
+    "$KUBECTL" "$@"
+}
 cargo() { test "$*" = 'xtask image --k3s' || (cd "$CLONE" && HOME=$OWN_HOME "$CARGO" "$@"); }
 "#;
 
@@ -45,14 +43,8 @@ pub(super) struct Workstation {
 }
 
 impl Workstation {
-    /// Prepares a workstation from which the page installs the operator on k3s, and starts the
-    /// server that stands in for quay.io.
-    pub(super) fn for_k3s(
-        cluster: &Cluster,
-        directory: PathBuf,
-        machine: &Machine,
-        k3s: &Release,
-    ) -> anyhow::Result<Self> {
+    /// Prepares a workstation from which the page installs the operator on k3s.
+    pub(super) fn for_k3s(directory: PathBuf, machine: &Machine) -> anyhow::Result<Self> {
         let installation = env::var_os(INSTALLATION).map(PathBuf::from).context(
             "the k3s bundle is missing; \
              run this test with `cargo xtask test vm --only vm_upgrade --k3s FILE`",
@@ -64,8 +56,6 @@ impl Workstation {
         symlink(images, directory.join("target/images"))?;
         fs::create_dir_all(&containers)?;
         fs::write(containers.join("registries.conf"), registry)?;
-        let server = published_images(&directory, &k3s.version)?;
-        cluster.spawn(server.network_namespace(machine.network_namespace()))?;
         Self::new(directory, machine)
     }
 
@@ -99,7 +89,7 @@ impl Workstation {
             ("KUBECTL", assets::tool(Tool::Kubectl)?),
             ("OWN_HOME", env::var_os("HOME").unwrap_or_default().into()),
             ("PATH", path.into()),
-            ("SSL_CERT_FILE", directory.join("authority")),
+            ("REGISTRY", REGISTRY.into()),
             ("SSH_OPTIONS", machine.ssh_options().into()),
         ];
         Ok(Self {
@@ -157,26 +147,4 @@ impl Workstation {
         }
         Ok(text)
     }
-}
-
-/// Returns a stand-in for quay.io with one tag for the machine. It serves each request from a file
-/// in `directory`.
-fn published_images(directory: &Path, k3s_version: &str) -> anyhow::Result<Process> {
-    let kubernetes = k3s_version.replace('+', "-");
-    let tag = format!("12-standard-amd64-generic-{NEXT}-k3s-{kubernetes}");
-    let authority = Authority::new()?;
-    let own = authority.issue("quay.io", None, &["quay.io".to_owned()])?;
-    let tags = directory.join("v2/kairos/debian/tags");
-    fs::create_dir_all(&tags)?;
-    for (file, content) in [
-        (tags.join("list"), json!({"tags": [tag]}).to_string()),
-        (directory.join("hosts"), format!("{GATEWAY} quay.io\n")),
-        (directory.join("authority"), authority.certificate()),
-        (directory.join("server"), own.certificate + &own.key),
-    ] {
-        fs::write(file, content)?;
-    }
-    let directory = directory.display();
-    let server = format!("env --chdir {directory} openssl s_server -WWW -accept 443 -cert server");
-    Ok(Process::new("quay.io", server.split(' '), ""))
 }
