@@ -42,7 +42,10 @@ jobs:
         - {test: vm_rollback, firmware: bios, kubernetes: kubelet}
         - {test: vm_trusted_boot, firmware: uefi, kubernetes: kubelet}
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
+    env:
+      TEST: ${{ matrix.test }}
+      KAIROS_E2E_FIRMWARE: ${{ matrix.firmware }}
     permissions:
       contents: read
     steps:
@@ -53,24 +56,12 @@ jobs:
       with:
         # The files that root builds could not be saved.
         cache: false
-    - name: download k3s
-      if: matrix.kubernetes == 'k3s'
+    - if: matrix.kubernetes == 'k3s'
+      run: sudo --preserve-env=HOME,IMAGES,KAIROS_E2E_FIRMWARE env PATH="$PATH" .ci/kairos "$TEST"
+    - if: matrix.kubernetes == 'kubelet'
       run: |
-        curl --fail --location --silent --show-error --retry 3 --output "$RUNNER_TEMP/k3s" \
-          "https://github.com/k3s-io/k3s/releases/download/${K3S_VERSION/+/%2B}/k3s"
-        echo "$K3S_SHA256  $RUNNER_TEMP/k3s" | sha256sum --check --strict
-        chmod +x "$RUNNER_TEMP/k3s"
-        echo "K3S=$RUNNER_TEMP/k3s" >> "$GITHUB_ENV"
-      env:
-        K3S_VERSION: v1.35.1+k3s1
-        # Must match the entry for k3s in sha256sum-amd64.txt of the release.
-        K3S_SHA256: e406ca6e47673d747ab4665c90a9285615fe082e2593343725ed043ae163abbf
-    - run: |
-        sudo --preserve-env=HOME env PATH="$PATH" KAIROS_E2E_FIRMWARE="$FIRMWARE" \
-          cargo xtask test vm --only "$TEST" --kairos-tools "$IMAGES" ${K3S:+--k3s "$K3S"}
-      env:
-        TEST: ${{ matrix.test }}
-        FIRMWARE: ${{ matrix.firmware }}
+        sudo --preserve-env=HOME,KAIROS_E2E_FIRMWARE env PATH="$PATH" \
+          cargo xtask test vm --only "$TEST" --kairos-tools "$IMAGES"
     - name: keep the log of the console
       if: failure()
       uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
