@@ -24,7 +24,7 @@ use crate::client::find;
 use crate::client::registry::Registry;
 use crate::state::operation::Operation;
 
-use choose::{Channel, split_image};
+use choose::{Channel, EndOfSeries, split_image};
 pub(super) use plan::{Action, Plan};
 use plan::{Lookup, Offer, Stage, Tried};
 
@@ -185,7 +185,7 @@ impl<'a> Source<'a> {
     /// A signature covers a digest, and not its tags. So anyone who can push can give the signed
     /// 1.0.0 the tag 1.99.0. The upgrade-controller would take that image for an administrator's
     /// return to 1.0.0, and allow the downgrade. The tag would also hide 1.0.2, even if it named
-    /// the current image.
+    /// the current image. The same goes for a tag such as 2.0.0, which the error would recommend.
     async fn follow_versions(&self, channel: &Channel<'_>) -> anyhow::Result<Lookup> {
         let tags = self.registry.tags(&self.name).await?;
         let approved = self.approved(channel, &tags).await?;
@@ -193,30 +193,32 @@ impl<'a> Source<'a> {
         let mut candidates = tags.clone();
         let mut retagged = None;
         for _ in 0..=MAX_ALIASES {
-            let next = match channel.next_release(&candidates, &tried, approved.as_ref()) {
-                Ok(Offer::Newer(next)) => next,
-                nothing_newer => {
-                    let offer = self.follow_own_tag(channel, &tags, nothing_newer).await?;
+            let found = channel.next_release(&candidates, &tried, approved.as_ref());
+            if let Some(image) = proposed_image(&found) {
+                let (_, tag) = split_image(image)?;
+                let digest = self.registry.digest(&self.name, tag).await?;
+                let is_current = self.is_current(&digest).await?;
+                if is_current || tried.has_digest(&digest) {
+                    (self.note)(&format!(
+                        "Passing over {image}, because its digest is not new."
+                    ));
+                    if !is_current {
+                        retagged.get_or_insert_with(|| image.to_owned());
+                    }
+                    candidates.retain(|other| other != tag);
+                    continue;
+                }
+                if found.is_ok() {
+                    // Keep naming a digest, because an admission policy may require it.
+                    let offer = match ImageReference::new(self.upgrade.image()).digest() {
+                        Some(_) => Offer::Newer(format!("{image}@{digest}")),
+                        None => found?,
+                    };
                     return Ok(Lookup { offer, retagged });
                 }
-            };
-            let (_, tag) = split_image(&next)?;
-            let digest = self.registry.digest(&self.name, tag).await?;
-            candidates.retain(|other| other != tag);
-            if self.is_current(&digest).await? {
-                (self.note)(&format!("Passing over {next}, which is the current image."));
-            } else if tried.has_digest(&digest) {
-                (self.note)(&format!("Passing over {next}, which is an earlier image."));
-                retagged.get_or_insert(next);
-            } else {
-                // Keep naming a digest, because an admission policy may require it.
-                let offer =
-                    Offer::Newer(match ImageReference::new(self.upgrade.image()).digest() {
-                        Some(_) => format!("{next}@{digest}"),
-                        None => next,
-                    });
-                return Ok(Lookup { offer, retagged });
             }
+            let offer = self.follow_own_tag(channel, &tags, found).await?;
+            return Ok(Lookup { offer, retagged });
         }
         bail!(
             "{} has more than {MAX_ALIASES} higher tags for images that the upgrade has had. \
@@ -341,6 +343,15 @@ impl<'a> Source<'a> {
         Offer::Withdrawn {
             previous: Some(image),
         }
+    }
+}
+
+/// Returns the image that a run would set, or would advise an administrator to set.
+fn proposed_image(found: &anyhow::Result<Offer>) -> Option<&str> {
+    match found {
+        Ok(Offer::Newer(image)) => Some(image),
+        Ok(Offer::Nothing(_) | Offer::Withdrawn { .. }) => None,
+        Err(error) => Some(&error.downcast_ref::<EndOfSeries>()?.image),
     }
 }
 

@@ -30,6 +30,18 @@ pub(super) fn split_image(image: &str) -> anyhow::Result<(&str, &str)> {
     Ok((reference.repository(), tag))
 }
 
+/// The error if only an administrator may choose the next release.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "there is no newer release of {series}, but there is {image}. Upgrade to it by hand, and later \
+     runs follow it.{caution}"
+)]
+pub(super) struct EndOfSeries {
+    series: String,
+    pub image: String,
+    caution: &'static str,
+}
+
 /// The releases that may follow a tag with a version.
 pub(super) struct Channel<'a> {
     repository: &'a str,
@@ -215,10 +227,12 @@ impl<'a> Channel<'a> {
             } else {
                 " Check its Kubernetes version first."
             };
-            bail!(
-                "there is no newer release of {series}, but there is {repository}:{tag}. Upgrade \
-                 to it by hand, and later runs follow it.{caution}"
-            );
+            let image = format!("{repository}:{tag}");
+            bail!(EndOfSeries {
+                series,
+                image,
+                caution
+            });
         }
         ensure!(
             self.published_name().is_none_or(|name| name == HADRON),

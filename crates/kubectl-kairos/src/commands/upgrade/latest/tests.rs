@@ -697,6 +697,19 @@ mod known_digests {
     }
 
     #[tokio::test]
+    async fn earlier_image_is_not_recommended_as_next_series() {
+        let upgrade = upgrade("Completed", "os:1.0.1", HISTORY);
+        let outcome = World::new("1.0.1 2.0.0=sha256:1.0.0")
+            .outcome(&upgrade)
+            .await;
+        check(
+            &outcome,
+            "keep",
+            "os:2.0.0 is a higher tag on an earlier image",
+        );
+    }
+
+    #[tokio::test]
     async fn unresolved_tag_is_compared_in_registry() {
         let waiting = upgrade("Pending", "os:1.0.2", HISTORY);
         let outcome = World::new("1.0.2 1.99.0=sha256:1.0.2")
