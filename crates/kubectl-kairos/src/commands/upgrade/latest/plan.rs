@@ -73,8 +73,9 @@ impl Stage {
         let Some(stage) = stage else {
             bail!(
                 "{upgrade} has failed. It gets no newer image until you retry it or set an image \
-                 by hand. See {}.",
-                command("status")
+                 by hand. See {}.\n{}",
+                command("status"),
+                upgrade.message()
             );
         };
         let is_restored = status
@@ -439,9 +440,17 @@ fn explain_rollback(upgrade: &Operation) -> String {
                 entry.image.clone()
             }
         });
+    let nodes = &upgrade.status.node_statuses;
+    let alternative = if nodes.values().any(NodeStatus::has_failed_for_workloads) {
+        " If the workload itself is at fault, repair it or add its namespace to the Helm value \
+         nodeop.ignoreWorkloadsIn, and retry the upgrade instead."
+    } else {
+        ""
+    };
     format!(
-        "{image} was rolled back, so the cluster misses this release. {}\nThe next release is \
-         still taken automatically. Until then, each run fails, unless you return all nodes to {}.",
+        "{image} was rolled back, so the cluster misses this release. {}{alternative}\n\
+         The next release is still taken automatically. Until then, each run fails, unless you \
+         return all nodes to {}.",
         upgrade.message(),
         previous.as_deref().unwrap_or("the previous image")
     )

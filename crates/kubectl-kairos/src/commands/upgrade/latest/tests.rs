@@ -1062,6 +1062,17 @@ mod failures {
     }
 
     #[tokio::test]
+    async fn error_has_cause_and_way_past_fragile_workload() {
+        let world = World::new("1.0.0");
+        let vetoed = ROLLED_BACK.replace("Unverified", "Unverified, reason: DaemonSetNotReady");
+        let failed = upgrade("Failed", "os:1.0.0", &vetoed);
+        check(&world.outcome(&failed).await, "keep", "ignoreWorkloadsIn");
+        let stranded = vetoed.replace("Completed", "Failed") + "\nmessage: CAUSE";
+        let failed = upgrade("Failed", "os:1.0.0", &stranded);
+        check(&world.outcome(&failed).await, "fail", "CAUSE");
+    }
+
+    #[tokio::test]
     async fn rolled_back_digest_outlives_history() {
         let history = "history: [{image: 'os:stable', digest: 'sha256:bad', result: Failed}]";
         let mut upgrade = upgrade("Failed", "os:stable", &format!("{ROLLED_BACK}\n{history}"));
