@@ -1,4 +1,4 @@
-//! A cluster with real nodes that the NodeOp tests of one file share, because starting it is slow.
+//! A cluster with real nodes that several tests share, because starting it is slow.
 
 #![allow(
     clippy::missing_panics_doc,
@@ -18,8 +18,12 @@ use crate::nodes::{NodeSpec, RealNodes};
 use crate::operator::{self, Controller};
 use crate::world::World;
 
-/// The clients of a cluster work only as long as the runtime that has created them.
-static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
+/// Runs a test on a runtime that lasts as long as the process. Every test of a shared cluster needs
+/// this, because the clients of a cluster work only as long as the runtime that has created them.
+pub fn block_on(test: impl Future<Output = ()>) {
+    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
+    RUNTIME.block_on(test);
+}
 
 /// Starts a cluster with real nodes, and the nodeop-controller with these further arguments.
 pub async fn start(specs: &[NodeSpec], arguments: &[&str]) -> (Arc<Cluster>, RealNodes) {
@@ -67,7 +71,7 @@ impl SharedCluster {
         test: impl AsyncFnOnce(&World<NodeOp>, &RealNodes),
     ) {
         let _reservation = self.reserve(reserved);
-        RUNTIME.block_on(async {
+        block_on(async {
             let specs = (self.specs)();
             let (cluster, nodes) = self
                 .running

@@ -1,7 +1,7 @@
 //! The clusters on which the tests build. Tests that leave the node alone share one, because
 //! starting a cluster is slow.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use e2e::cluster::Cluster;
 use e2e::nodes::{Node, NodeSpec, RealNodes};
@@ -42,15 +42,13 @@ pub(crate) struct Site {
 
 /// Runs a test on the shared cluster. The first test starts it.
 pub(crate) fn shared(load: Load, test: impl AsyncFnOnce(&Site)) {
-    // The clients of the cluster work only as long as the runtime that has created them.
-    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
     static SITE: OnceCell<Site> = OnceCell::const_new();
     static FREE: Semaphore = Semaphore::const_new(SLOTS as usize);
     let slots = match load {
         Load::FewBuilds => 1,
         Load::ManyBuilds => SLOTS,
     };
-    RUNTIME.block_on(async {
+    e2e::shared::block_on(async {
         let site = SITE.get_or_init(|| Box::pin(Site::start())).await;
         let _slots = FREE.acquire_many(slots).await.unwrap();
         test(site).await;
