@@ -29,7 +29,8 @@ pub(crate) struct Arguments {
     /// one. blocked-drain: 20 drains that a PodDisruptionBudget blocks. min-ready: one node that
     /// waits out its minimum time in the Ready state. workloads: one rebooted node that waits for
     /// ten workloads. replacements: one drained node whose ten Pods do not start on a rebooted one.
-    /// builds: the time and disk space of three OSArtifacts, which needs root.
+    /// builds: the time and disk space of three OSArtifacts and the time of each step, as the
+    /// median of five runs. It needs root.
     #[arg(value_parser = [
         "command", "rolling", "blocked-drain", "min-ready", "workloads", "replacements", BUILDS,
     ])]

@@ -2,8 +2,12 @@
 //! outputs from the same tools with the fewest commands.
 //!
 //! Both work in a tmpfs of their own, whose usage a sidecar samples. Unlike `du`, that costs next
-//! to nothing, and includes the temporary files that buildah has unlinked.
+//! to nothing, and includes the temporary files that buildah has unlinked. The two forms take
+//! turns, so that other load on the machine slows both.
 
+mod cost;
+
+use std::fs::{self, File};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -12,18 +16,22 @@ use e2e::assets::root_file_system::{self, BUILD_TOOLS};
 use e2e::assets::{self, Tool};
 use e2e::cluster::Cluster;
 use e2e::images::{Image, ImageConfig, Store};
-use e2e::nodes::NodeSpec;
+use e2e::nodes::{Node, NodeSpec};
 use e2e::operator::{self, Controller};
-use e2e::supervisor::Process;
+use e2e::supervisor::{Process, ProcessHandle};
 use e2e::{objects, wait};
-use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use kube::Api;
 use kube::api::LogParams;
 use oci_image::Compression;
 use serde_json::{Value, json};
 
 use crate::float;
+use cost::Cost;
 
+const NODE: &str = "builder";
+/// The directory on the node in which containerd has the status of each container.
+const CONTAINERS: &str = "/var/lib/containerd/io.containerd.grpc.v1.cri/containers";
 const TOOLS: &str = "registry.example.com/tools:bench";
 const SYSTEM: &str = "10.99.0.1:5000/kairos:bench";
 /// The host of the registries that receive images. Each run starts an empty registry, so that no
@@ -52,11 +60,12 @@ build() {
     printf 'FROM %s\nRUN %s\n' $SYSTEM "$1" > context/Dockerfile
     $buildah build --isolation chroot --format docker --tls-verify=false \
         --ulimit nofile=1024:1024 --ulimit nproc=4096:4096 --tag $PUSHED context
-    $buildah push --tls-verify=false $PUSHED
 }
+push() { $buildah push --tls-verify=false $PUSHED; }
 iso() { auroraboot build-iso --allow-insecure-registries --output /work/iso oci:$1; }
 archive() { $buildah push $PUSHED docker-archive:image.tar; }
 download() { skopeo copy --src-tls-verify=false docker://$SYSTEM docker-archive:image.tar; }
+step() { TIMEFORMAT="step: $1 %R"; time "$@"; }
 "#;
 
 /// A build in both forms.
@@ -75,33 +84,26 @@ const BUILDS: [Build; 3] = [
         title: "an ISO from image.ref",
         instruction: None,
         artifacts: "{iso: true}",
-        by_hand: "iso $SYSTEM; download",
+        by_hand: "step iso $SYSTEM; step download",
     },
     Build {
         title: "one RUN, pushed",
         instruction: Some("RUN touch /etc/site"),
         artifacts: "{}",
-        by_hand: "build 'touch /etc/site'; archive",
+        by_hand: "step build 'touch /etc/site'; step push; step archive",
     },
     Build {
         title: "the same with an ISO and kairosRelease",
         instruction: Some("RUN touch /etc/site"),
         artifacts: "{iso: true, kairosRelease: v2}",
-        by_hand: "build 'touch /etc/site; echo KAIROS_VERSION=v2 >> /etc/kairos-release'
-            iso $PUSHED; archive",
+        by_hand: "step build 'touch /etc/site; echo KAIROS_VERSION=v2 >> /etc/kairos-release'
+            step push; step iso $PUSHED; step archive",
     },
 ];
 
-/// What a build has cost.
-struct Cost {
-    peak_mebibytes: f64,
-    /// The total run time of the build's containers. The kubelet reports their times in whole
-    /// seconds.
-    seconds: f64,
-}
-
-pub(crate) async fn run() -> anyhow::Result<()> {
-    let node = NodeSpec::new("builder");
+/// Runs each build `runs` times in both forms, and prints the medians.
+pub(crate) async fn run(runs: usize) -> anyhow::Result<()> {
+    let node = NodeSpec::new(NODE);
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&[node]).await?;
     let store = nodes.images().clone();
     let size = tokio::task::spawn_blocking(move || put_images(&store)).await??;
@@ -114,22 +116,19 @@ pub(crate) async fn run() -> anyhow::Result<()> {
         .argument(&format!("--buildah-image={TOOLS}"))
         .argument("--allow-insecure-registries")
         .start(&cluster)?;
-    for (port, build) in (5001..).step_by(2).zip(&BUILDS) {
-        let ours = Box::pin(by_operator(&cluster, build, port)).await?;
-        let theirs = Box::pin(by_hand(&cluster, build, port + 1)).await?;
-        println!(
-            "  {}\n    {:.1} times the system against {:.1} by hand: {:.2} times the space",
-            build.title,
-            ours.peak_mebibytes / size,
-            theirs.peak_mebibytes / size,
-            ours.peak_mebibytes / theirs.peak_mebibytes
-        );
-        println!(
-            "    {:.0} s in the steps against {:.0} s by hand: {:.2} times as long",
-            ours.seconds,
-            theirs.seconds,
-            ours.seconds / theirs.seconds
-        );
+    let node = nodes.get(NODE)?;
+    let mut ports = (5001..).step_by(2);
+    for build in &BUILDS {
+        println!("  {} (median of {runs})", build.title);
+        let mut ours = Vec::new();
+        let mut theirs = Vec::new();
+        for port in ports.by_ref().take(runs) {
+            ours.push(Box::pin(by_operator(&cluster, node, build, port)).await?);
+            theirs.push(Box::pin(by_hand(&cluster, node, build, port + 1)).await?);
+        }
+        for line in cost::compare(&ours, &theirs, size) {
+            println!("    {line}");
+        }
     }
     Ok(())
 }
@@ -184,8 +183,13 @@ fn put_images(store: &Store) -> anyhow::Result<f64> {
     Ok(size)
 }
 
-async fn by_operator(cluster: &Cluster, build: &Build, port: u16) -> anyhow::Result<Cost> {
-    let registry = start_registry(cluster, port)?;
+async fn by_operator(
+    cluster: &Cluster,
+    node: &Node,
+    build: &Build,
+    port: u16,
+) -> anyhow::Result<Cost> {
+    let (registry, server) = start_registry(cluster, port)?;
     let image = match build.instruction {
         None => json!({"ref": SYSTEM, "storageVolume": "work"}),
         Some(instruction) => json!({
@@ -198,7 +202,8 @@ async fn by_operator(cluster: &Cluster, build: &Build, port: u16) -> anyhow::Res
     files["rootfsVolume"] = json!("work");
     files["volume"] = json!("files");
     let name = format!("build-{port}");
-    let directory = json!({"path": format!("/var/lib/{name}"), "type": "DirectoryOrCreate"});
+    let path = format!("/var/lib/{name}");
+    let directory = json!({"path": path, "type": "DirectoryOrCreate"});
     let artifact = json!({"metadata": {"name": name}, "spec": {
         "image": image, "artifacts": files, "importers": [sampler()],
         "volumes": [work_volume(), {"name": "files", "hostPath": directory}],
@@ -209,11 +214,17 @@ async fn by_operator(cluster: &Cluster, build: &Build, port: u16) -> anyhow::Res
         artifacts.get(&name).await.ok()?.status?.builder_pod
     })
     .await;
-    measure(cluster, &pod).await
+    let cost = measure(cluster, node, &pod).await?;
+    server.kill()?;
+    // Truncates the files, because the node's overlay would keep the space of deleted ones.
+    for file in fs::read_dir(node.written_path(&path))? {
+        File::create(file?.path())?;
+    }
+    Ok(cost)
 }
 
-async fn by_hand(cluster: &Cluster, build: &Build, port: u16) -> anyhow::Result<Cost> {
-    let registry = start_registry(cluster, port)?;
+async fn by_hand(cluster: &Cluster, node: &Node, build: &Build, port: u16) -> anyhow::Result<Cost> {
+    let (registry, server) = start_registry(cluster, port)?;
     let name = format!("by-hand-{port}");
     let script = format!(
         "SYSTEM={SYSTEM} PUSHED={registry}/built:v1{BY_HAND}{}",
@@ -233,11 +244,21 @@ async fn by_hand(cluster: &Cluster, build: &Build, port: u16) -> anyhow::Result<
         "volumes": [work_volume()],
     }});
     objects::create(&Api::<Pod>::default_namespaced(cluster.client()?), pod).await;
-    measure(cluster, &name).await
+    let cost = measure(cluster, node, &name).await?;
+    server.kill()?;
+    let steps = read_log(cluster, &name, "build")
+        .await?
+        .lines()
+        .filter_map(|line| {
+            let (step, seconds) = line.strip_prefix("step: ")?.split_once(' ')?;
+            Some((step.to_owned(), seconds.parse().ok()?))
+        })
+        .collect();
+    Ok(Cost { steps, ..cost })
 }
 
 /// Waits until the Pod has succeeded, and returns its cost.
-async fn measure(cluster: &Cluster, name: &str) -> anyhow::Result<Cost> {
+async fn measure(cluster: &Cluster, node: &Node, name: &str) -> anyhow::Result<Cost> {
     let pods: Api<Pod> = Api::default_namespaced(cluster.client()?);
     let mut status = PodStatus::default();
     wait::within(TIMEOUT, async || {
@@ -255,45 +276,66 @@ async fn measure(cluster: &Cluster, name: &str) -> anyhow::Result<Cost> {
         "{name} has not succeeded: {}",
         json!(status)
     );
-    let seconds = [status.init_container_statuses, status.container_statuses]
+    let containers = [status.init_container_statuses, status.container_statuses]
         .into_iter()
         .flatten()
         .flatten()
-        .filter(|container| ![SAMPLER, "kairos-clean-up"].contains(&&*container.name))
-        .filter_map(|container| {
-            let exit = container.state?.terminated?;
-            Some(
-                exit.finished_at?
-                    .0
-                    .duration_since(exit.started_at?.0)
-                    .as_secs_f64(),
-            )
-        })
-        .sum();
-    let params = LogParams {
-        container: Some(SAMPLER.to_owned()),
-        ..LogParams::default()
-    };
-    let peaks = pods.logs(name, &params).await?;
-    let peak_mebibytes = peaks
+        .filter(|container| ![SAMPLER, "kairos-clean-up"].contains(&&*container.name));
+    let mut steps = Vec::new();
+    let mut seconds_between = 0.0;
+    let mut previous_end = None;
+    for container in containers {
+        let (start, end) = start_and_end(node, &container)
+            .with_context(|| format!("containerd has no times of {}", container.name))?;
+        seconds_between += start - previous_end.unwrap_or(start);
+        previous_end = Some(end);
+        // A very short container can end before containerd has recorded its start.
+        steps.push((container.name, (end - start).max(0.0)));
+    }
+    let peak_mebibytes = read_log(cluster, name, SAMPLER)
+        .await?
         .lines()
         .last()
         .context("there is no sample")?
         .parse()?;
     Ok(Cost {
         peak_mebibytes,
-        seconds,
+        seconds: steps.iter().map(|(_, seconds)| seconds).sum(),
+        seconds_between,
+        steps,
     })
 }
 
-/// Starts an empty registry, and returns its address.
-fn start_registry(cluster: &Cluster, port: u16) -> anyhow::Result<String> {
+/// Returns the Unix times of a finished container. They come from containerd, because the status
+/// of a Pod has only whole seconds, and several steps are shorter than one.
+fn start_and_end(node: &Node, container: &ContainerStatus) -> Option<(f64, f64)> {
+    let id = container
+        .container_id
+        .as_ref()?
+        .strip_prefix("containerd://")?;
+    let text = node.seen_file(&format!("{CONTAINERS}/{id}/status"))?;
+    let status: Value = serde_json::from_str(&text).ok()?;
+    let seconds = |field: &str| status[field].as_f64().map(|nanoseconds| nanoseconds / 1e9);
+    seconds("StartedAt").zip(seconds("FinishedAt"))
+}
+
+async fn read_log(cluster: &Cluster, pod: &str, container: &str) -> anyhow::Result<String> {
+    let pods: Api<Pod> = Api::default_namespaced(cluster.client()?);
+    let params = LogParams {
+        container: Some(container.to_owned()),
+        ..LogParams::default()
+    };
+    Ok(pods.logs(pod, &params).await?)
+}
+
+/// Starts an empty registry, which keeps its images in memory. Returns its address and process.
+fn start_registry(cluster: &Cluster, port: u16) -> anyhow::Result<(String, ProcessHandle)> {
     let address = format!("{REGISTRY_HOST}:{port}");
     let crane = assets::tool(Tool::Crane)?.display().to_string();
     let argv = [&*crane, "registry", "serve", "--address", &address];
     let network = cluster.network_namespace().context("there is no network")?;
-    cluster.spawn(Process::new(format!("registry-{port}"), argv, "").network_namespace(network))?;
-    Ok(address)
+    let server = Process::new(format!("registry-{port}"), argv, "").network_namespace(network);
+    Ok((address, cluster.spawn(server)?))
 }
 
 fn sampler() -> Value {

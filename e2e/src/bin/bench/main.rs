@@ -54,6 +54,8 @@ struct Scale {
     /// How many nodes of that cluster are rebooted.
     rebooted_nodes: usize,
     blocked_nodes: usize,
+    /// How often each build runs. An odd number, so that one run is the median.
+    build_runs: usize,
     /// Time for a cluster or controller to finish the work that follows its start.
     settle: Duration,
     /// Time over which a request rate is measured.
@@ -66,6 +68,7 @@ impl Scale {
         cluster_nodes: 3,
         rebooted_nodes: 2,
         blocked_nodes: 2,
+        build_runs: 1,
         settle: Duration::ZERO,
         window: Duration::from_secs(1),
     };
@@ -76,6 +79,7 @@ impl Scale {
             cluster_nodes: 200,
             rebooted_nodes: 8,
             blocked_nodes: 20,
+            build_runs: 5,
             settle: Duration::from_secs(10),
             window: Duration::from_mins(1),
         }
@@ -109,7 +113,7 @@ async fn main() -> anyhow::Result<()> {
             Scenario::MinReady => Box::pin(min_ready(&scale)).await?,
             Scenario::Workloads => Box::pin(workloads(&scale)).await?,
             Scenario::Replacements => Box::pin(replacements(&scale)).await?,
-            Scenario::Builds => Box::pin(builds::run()).await?,
+            Scenario::Builds => Box::pin(builds::run(scale.build_runs)).await?,
         }
     }
     Ok(())
