@@ -32,8 +32,8 @@ pub(crate) const CONVERTED_ARCHIVE: &str = "/build/scratch/images/converted.tar"
 pub(crate) const PACKED_ARCHIVE: &str = "/build/scratch/images/packed.tar";
 /// The files of [`ROOT`] that differ from the image, each followed by a null byte.
 pub(crate) const CHANGED_FILES: &str = "/build/scratch/images/changed";
-/// The files of all bundles.
-pub(crate) const BUNDLES: &str = "/build/scratch/bundles";
+/// The unpacked bundles, see [`bundle`].
+const BUNDLES: &str = "/build/scratch/bundles";
 /// A writable copy of the build context.
 pub(crate) const CONTEXT_COPY: &str = "/build/scratch/context";
 /// [`IMAGE_SOURCES`] and the base images, as JSON, once the image is built.
@@ -113,3 +113,8 @@ pub(crate) const CONTEXT_VOLUME: &str = "/kairos/context";
 
 /// The file with the termination message of a container.
 pub(crate) const TERMINATION_LOG: &str = "/dev/termination-log";
+
+/// Returns the directory with the files of the bundle at this index of the spec.
+pub(crate) fn bundle(index: usize) -> String {
+    format!("{BUNDLES}/{index}")
+}

@@ -215,7 +215,8 @@ impl Plan {
             .bundles()
             .iter()
             .map(|bundle| auroraboot::registry(bundle))
-            .map(|bundle| auroraboot::unpack(&bundle, paths::BUNDLES, &self.pull()))
+            .enumerate()
+            .map(|(index, image)| auroraboot::unpack(&image, &paths::bundle(index), &self.pull()))
             .collect();
         (!commands.is_empty()).then(|| step(StepName::UnpackBundles, &[], commands))
     }

@@ -17,12 +17,9 @@ pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
     let path = layout.path(paths::ROOT);
     let root = with_path("open", &path, Root::open(&path))?;
     let mut written = Vec::new();
-    if !plan.bundles().is_empty() {
-        written.extend(copy_tree(
-            &layout.path(paths::BUNDLES),
-            &root,
-            Path::new(""),
-        )?);
+    for index in 0..plan.bundles().len() {
+        let bundle = layout.path(&paths::bundle(index));
+        written.extend(copy_tree(&bundle, &root, Path::new(""))?);
     }
     if plan.files.overlay_rootfs_volume.is_some() {
         let overlay = volume_content(&layout.path(paths::ROOT_OVERLAY_VOLUME));

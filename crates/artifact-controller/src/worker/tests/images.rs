@@ -77,8 +77,8 @@ fn layer_is_identified_by_checksum() {
 #[test]
 fn added_layers_can_be_removed_again() {
     let sandbox = Sandbox::new(&[
-        ("/build/scratch/bundles/lib/bundle.so", "bundle"),
-        ("/build/scratch/bundles/etc/motd", "bundle"),
+        ("/build/scratch/bundles/0/lib/bundle.so", "bundle"),
+        ("/build/scratch/bundles/0/etc/motd", "bundle"),
         ("/kairos/overlay-rootfs/etc/motd", "overlay"),
         ("/kairos/overlay-rootfs/-C", "overlay"),
         ("/build/scratch/signed/trusted-boot/EFI/a.efi", "signed"),
