@@ -218,6 +218,23 @@ async fn disk_without_cloud_config_warns_of_password() {
 }
 
 #[tokio::test]
+async fn suspicious_input_is_published_once() {
+    let (world, _) = building(ISO).await;
+    for finished_steps in [1, 2] {
+        world.report("Pending", finished_steps, &running());
+        world.change_pod(|pod| {
+            let step = &mut pod["status"]["initContainerStatuses"][0]["state"]["terminated"];
+            step["message"] = json!("SuspiciousInput: It installs nothing.\n");
+        });
+        let status = world.settle().await;
+        assert_eq!(warning_reasons(&status), json!(["SuspiciousInput"]));
+    }
+    let mut published = world.published();
+    published.retain(|event| event.starts_with("Warning"));
+    assert_eq!(published, ["Warning SuspiciousInput"]);
+}
+
+#[tokio::test]
 async fn forged_owner_reference_is_ignored() {
     let (world, first) = building(ISO).await;
     let path = world.pods().remove(0);

@@ -1,6 +1,8 @@
 //! Finds the transitions in a change of the status. Each is logged and published as an Event. Pure.
 
-use api_types::osartifact::{ArtifactPhase, BuildReason, OSArtifactStatus, WarningReason};
+use api_types::osartifact::{
+    ArtifactPhase, BuildReason, BuildWarning, OSArtifactStatus, WarningReason,
+};
 use operator_runtime::names::short_hash;
 use operator_runtime::report::Report;
 
@@ -16,12 +18,13 @@ pub(crate) fn transitions(before: &OSArtifactStatus, after: &OSArtifactStatus) -
         ));
     }
     reports.extend(phase_transition(before, after));
-    // Other warnings are about the result of a healthy build, so only the status has them.
-    let ignored_edit = after.warnings.iter().find(|warning| {
-        warning.reason == WarningReason::ClaimNotUpdated && !before.warnings.contains(warning)
-    });
-    reports
-        .extend(ignored_edit.map(|edit| Report::warning("ClaimNotUpdated", edit.message.clone())));
+    reports.extend(
+        after
+            .warnings
+            .iter()
+            .filter(|warning| !before.warnings.contains(warning))
+            .filter_map(warning_event),
+    );
     // Events with the same reason and key are merged into one series, so the key includes the
     // attempt and the cause.
     let interruptions = after.interruptions.unwrap_or_default().to_string();
@@ -32,6 +35,19 @@ pub(crate) fn transitions(before: &OSArtifactStatus, after: &OSArtifactStatus) -
         report.key = short_hash(&parts);
     }
     reports
+}
+
+/// Returns the Event for a warning that a part of the spec may not have its intended effect.
+fn warning_event(warning: &BuildWarning) -> Option<Report> {
+    let reason = match warning.reason {
+        WarningReason::ClaimNotUpdated => "ClaimNotUpdated",
+        WarningReason::SuspiciousInput => "SuspiciousInput",
+        // These are about the result of a healthy build, so only the status has them.
+        WarningReason::DefaultPassword
+        | WarningReason::DiskTooSmall
+        | WarningReason::ImageReused => return None,
+    };
+    Some(Report::warning(reason, warning.message.clone()))
 }
 
 fn phase_transition(before: &OSArtifactStatus, after: &OSArtifactStatus) -> Option<Report> {
