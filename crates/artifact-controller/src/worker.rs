@@ -7,6 +7,7 @@ mod archive;
 mod auth;
 mod bootable;
 mod build_args;
+mod bundles;
 mod cloud_config;
 mod collect;
 mod command_errors;

@@ -20,6 +20,7 @@ pub(crate) enum RunOption {
     OmitInstruction,
     Reuse(&'static str),
     RecordOrigin,
+    CheckBundles,
     CheckSystem,
     Discard(&'static str),
     FinishWith(&'static str),
@@ -43,6 +44,7 @@ impl RunOption {
             | Self::IsoOverlay
             | Self::OmitInstruction
             | Self::RecordOrigin
+            | Self::CheckBundles
             | Self::CheckSystem => vec![flag],
         }
     }

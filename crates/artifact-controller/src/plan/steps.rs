@@ -218,7 +218,13 @@ impl Plan {
             .enumerate()
             .map(|(index, image)| auroraboot::unpack(&image, &paths::bundle(index), &self.pull()))
             .collect();
-        (!commands.is_empty()).then(|| step(StepName::UnpackBundles, &[], commands))
+        (!commands.is_empty()).then(|| {
+            step(
+                StepName::UnpackBundles,
+                &[RunOption::CheckBundles],
+                commands,
+            )
+        })
     }
 
     /// Returns the step that pushes the finished archive, so that the registry and the volume have

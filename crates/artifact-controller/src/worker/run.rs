@@ -21,7 +21,7 @@ use super::redact::Redactor;
 use super::report::{suspicious, warning_line};
 use super::root::{Root, is_kairos};
 use super::storage::with_usable_driver;
-use super::{bootable, build_args, overlay, reuse, trusted_boot};
+use super::{bootable, build_args, bundles, overlay, reuse, trusted_boot};
 use crate::plan::tools::buildah::{DEFAULT_LIMIT, FILE_LIMIT, PROCESS_LIMIT};
 use crate::plan::{Plan, paths};
 
@@ -76,6 +76,9 @@ pub(super) struct Run {
     /// Afterwards, record the sources and base images of the image.
     #[arg(long)]
     record_origin: bool,
+    /// Afterwards, check that the bundles install something.
+    #[arg(long)]
+    check_bundles: bool,
     /// Afterwards, check that the system can boot in the requested way, even if nothing was done.
     #[arg(long)]
     check_system: bool,
@@ -113,6 +116,9 @@ impl Run {
                 Some(warnings) => warning_line(WarningReason::ImageReused, REUSED) + &warnings,
                 None => self.run_commands(layout, &plan, &redactor, log)?,
             };
+        }
+        if self.check_bundles {
+            message.extend(bundles::warning(layout, &plan).as_deref().map(suspicious));
         }
         if self.check_system {
             message.extend(bootable::warning(layout, &plan)?.as_deref().map(suspicious));
@@ -313,6 +319,7 @@ mod tests {
             RunOption::OmitInstruction,
             RunOption::Reuse("/reused"),
             RunOption::RecordOrigin,
+            RunOption::CheckBundles,
             RunOption::CheckSystem,
             RunOption::Discard("/discarded"),
             RunOption::FinishWith("/message"),
@@ -336,6 +343,7 @@ mod tests {
             omit_instruction: true,
             reuse: Some("/reused".into()),
             record_origin: true,
+            check_bundles: true,
             check_system: true,
             discard: vec!["/discarded".into()],
             finish_with: Some("/message".into()),

@@ -267,3 +267,28 @@ fn unneeded_system_copies_are_removed() {
         assert!(!sandbox.exists(root));
     }
 }
+
+#[test]
+fn bundle_for_cloud_config_warns() {
+    let spec = "{image: {ref: a}, artifacts: {iso: true, bundles: [overlay, second]}}";
+    for (files, warns) in [
+        // The layouts of calico, flux and multus in kairos-io/community-bundles.
+        ("run.sh assets/calico.yaml", true),
+        ("run.sh flux flux-bootstrap.service flux-bootstrap.sh", true),
+        ("run.sh manifests.yaml multus plugins/bridge", true),
+        ("usr/bin/tool", false),
+        ("assets/logo.png", false),
+        ("site/run.sh", false),
+        ("run.sh etc/systemd/system/site.service", false),
+        ("run.sh system/oem/site.yaml", false),
+    ] {
+        let sandbox = Sandbox::new(&[("/build/scratch/bundles/0/etc/motd", "")]).prepared(spec);
+        for file in files.split(' ') {
+            sandbox.write(&format!("{}/{file}", paths::bundle(1)), "");
+        }
+        let message = run_step(&sandbox, StepName::UnpackBundles, "true");
+        let warnings = report::parse_warnings(&message).count();
+        assert_eq!(warnings, usize::from(warns), "{files}: {message}");
+        assert_eq!(message.contains(": second. Move"), warns, "{message}");
+    }
+}

@@ -1,0 +1,37 @@
+//! Warns of bundles that install nothing in a build.
+//!
+//! Kairos uses the word for two kinds of images. The files of one kind are copied over the system,
+//! which is what a build does. The other kind, which includes kairos-io/community-bundles, has a
+//! script /run.sh with its assets beside it. A node unpacks such an image into a temporary
+//! directory and runs the script there, if its cloud config names the image.
+
+use std::path::Path;
+
+use super::fs::Layout;
+use super::report::list_names;
+use crate::plan::{Plan, paths};
+
+/// A bundle with one of these directories installs something, such as a unit that runs its script.
+const SYSTEM_DIRECTORIES: [&str; 10] = [
+    "bin", "boot", "etc", "lib", "oem", "opt", "sbin", "system", "usr", "var",
+];
+
+/// Returns the warning about the unpacked bundles that belong in a cloud config, if there are any.
+pub(super) fn warning(layout: &Layout, plan: &Plan) -> Option<String> {
+    let images = list_names(
+        plan.bundles()
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| is_only_script(&layout.path(&paths::bundle(*index))))
+            .map(|(_, image)| image),
+    )?;
+    Some(format!(
+        "These bundles install nothing, because a build does not run their /run.sh: {images}. \
+         Move them to the cloud config, as run://IMAGE in bundles[].targets."
+    ))
+}
+
+fn is_only_script(bundle: &Path) -> bool {
+    let has = |name: &str| bundle.join(name).symlink_metadata().is_ok();
+    has("run.sh") && !SYSTEM_DIRECTORIES.into_iter().any(has)
+}
