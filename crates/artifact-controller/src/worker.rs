@@ -8,6 +8,7 @@ mod auth;
 mod bootable;
 mod build_args;
 mod bundles;
+mod checksum;
 mod cloud_config;
 mod collect;
 mod command_errors;

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use super::checksum::Checksum;
 use super::report::hex;
 
 /// The entry that describes the image.
@@ -171,7 +172,7 @@ impl Writer {
     /// Adds a tar archive as the topmost layer. The history of the image shows the description.
     pub(super) fn add_layer(&mut self, layer: impl Read, description: &str) -> io::Result<()> {
         let name = format!("layer-{}.tar", self.added_layers.len());
-        let hasher = Sha256::new();
+        let hasher = Checksum::new();
         let mut layer = HashingReader { layer, hasher };
         let mut header = header(0);
         let mut entry = self.archive.append_writer(&mut header, &name)?;
@@ -216,7 +217,7 @@ impl Writer {
 /// A layer that is hashed while it is read.
 struct HashingReader<R> {
     layer: R,
-    hasher: Sha256,
+    hasher: Checksum,
 }
 
 impl<R: Read> Read for HashingReader<R> {

@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::Result;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use sha2::{Digest as _, Sha256};
 
+use super::checksum::Checksum;
 use super::fs::with_path;
 use crate::plan::formats::Encoding;
 
@@ -40,7 +40,7 @@ struct Target {
     file: File,
     zeros: Vec<u8>,
     bytes: u64,
-    hasher: Sha256,
+    hasher: Checksum,
 }
 
 impl Target {
@@ -49,7 +49,7 @@ impl Target {
             file,
             zeros: vec![0; CHUNK],
             bytes: 0,
-            hasher: Sha256::new(),
+            hasher: Checksum::new(),
         }
     }
 
@@ -58,7 +58,7 @@ impl Target {
         // A hole at the end exists only once the length is set.
         self.file.set_len(self.bytes)?;
         self.file.sync_all()?;
-        Ok((self.bytes, self.hasher.finalize().into()))
+        Ok((self.bytes, self.hasher.finalize()))
     }
 }
 
@@ -158,6 +158,8 @@ fn geometry(sectors: u64) -> [u8; 4] {
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::MetadataExt as _;
+
+    use sha2::{Digest as _, Sha256};
 
     use super::*;
 

@@ -1,0 +1,24 @@
+//! SHA-256 for images and disks. It uses ring, because the crate sha2 is several times slower on
+//! CPUs without SHA instructions, and a build hashes gigabytes.
+
+use ring::digest::{Context, SHA256};
+
+/// The SHA-256 of the bytes so far.
+#[derive(Clone)]
+pub(super) struct Checksum(Context);
+
+impl Checksum {
+    pub(super) fn new() -> Self {
+        Self(Context::new(&SHA256))
+    }
+
+    pub(super) fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    pub(super) fn finalize(self) -> [u8; 32] {
+        let mut sum = [0; 32];
+        sum.copy_from_slice(self.0.finish().as_ref());
+        sum
+    }
+}
