@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use anyhow::{Result, bail, ensure};
 use operator_runtime::names::short_hash;
@@ -13,7 +15,7 @@ use super::encode::copy_file;
 use super::fs::{Layout, clear_directory, create_directory, entries, remove, with_path, write};
 use super::report::{BuildReport, FileDigest, hex};
 use super::{disk, reuse};
-use crate::plan::formats::{Encoding, OutputFile};
+use crate::plan::formats::{Encoding, OutputFile, PlannedFile};
 use crate::plan::{Plan, paths};
 
 /// Files with this suffix get a checksum file.
@@ -33,14 +35,10 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
         .map(|file| find(layout, &file.name, file.output))
         .collect::<Result<_>>()?;
     create_directory(&staging)?;
+    let copies = copy_all(&files, &sources, &staging)?;
     let mut report = BuildReport::default();
     let mut names = Vec::new();
-    for (file, source) in files.iter().zip(&sources) {
-        let target = staging.join(&file.name);
-        let (bytes, sha256) = match file.output.encoding {
-            Encoding::Directory => copy_directory(source, &target)?,
-            encoding => copy_file(source, &target, encoding)?,
-        };
+    for (file, (bytes, sha256)) in files.iter().zip(copies) {
         let checksum = hex(&sha256);
         println!("{}: {bytes} bytes, sha256 {checksum}", file.name);
         report.files.push(FileDigest::new(bytes, &sha256));
@@ -87,6 +85,30 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
         eprintln!("{error}");
     }
     Ok(report.message())
+}
+
+/// Copies the files at the same time, so that one is hashed while another waits for the volume.
+/// Returns their sizes and checksums in the same order.
+fn copy_all(
+    files: &[PlannedFile],
+    sources: &[PathBuf],
+    directory: &Path,
+) -> Result<Vec<(u64, [u8; 32])>> {
+    thread::scope(|scope| {
+        let mut copies = Vec::new();
+        for (file, source) in files.iter().zip(sources) {
+            let target = directory.join(&file.name);
+            let copy = move || match file.output.encoding {
+                Encoding::Directory => copy_directory(source, &target),
+                encoding => copy_file(source, &target, encoding),
+            };
+            copies.push(thread::Builder::new().spawn_scoped(scope, copy)?);
+        }
+        copies
+            .into_iter()
+            .map(|copy| copy.join().unwrap_or_else(|panic| resume_unwind(panic)))
+            .collect()
+    })
 }
 
 fn checksum_file(name: &str) -> String {
