@@ -330,9 +330,11 @@ pub(crate) async fn needs_verification(
         return Ok(true);
     }
     let node = claims::read_node(context, name).await?;
-    // Other operations ignore the mark, because only an upgrade removes it.
+    // An operation heeds only the mark that its success removes.
     Ok(node.is_some_and(|node| {
-        claims::cordoned_by(&node).is_some() || (is_unverified(&node) && upgrade(node_op).is_some())
+        claims::cordoned_by(&node).is_some()
+            || (is_unverified(&node) && upgrade(node_op).is_some())
+            || (NextBoot::from_node(&node).is_some() && node_op.purpose().is_rollback())
     }))
 }
 

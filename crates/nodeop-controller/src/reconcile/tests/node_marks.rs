@@ -1,6 +1,7 @@
 //! The annotations that an upgrade leaves on a node where it has not succeeded.
 
 use api_types::next_boot::{Installation, NextBoot};
+use api_types::rollback::{self, RollbackScope};
 use k8s_openapi::api::core::v1::Node;
 
 use super::*;
@@ -117,4 +118,26 @@ async fn recheck_clears_uncached_mark() {
         .await
         .unwrap();
     assert!(mark(&world, "a", ANNOTATION_UNVERIFIED).is_null());
+}
+
+/// The only node of a cluster has no cordon that would show the failure.
+#[tokio::test(start_paused = true)]
+async fn rollback_by_hand_ends_warning_about_permanent_fallback() {
+    let spec = rollback::spec(vec!["a".to_owned()], "agent", &RollbackScope::AnyImage);
+    let mut world = World::new(&json!(spec), &["a"]);
+    let fell_back = json!({"image": "os:v2", "bootID": "boot-1", "upgrade": "shop/kairos",
+        "installation": "FellBack"});
+    let annotations = json!({ANNOTATION_NEXT_BOOT: fell_back.to_string()});
+    world.patch(
+        &node_path("a"),
+        json!({"metadata": {"annotations": annotations}}),
+    );
+    world.reconcile().await.unwrap();
+    world.end_pods("-preflight", 0, "UpToDate v1");
+    world.reconcile().await.unwrap();
+    world.end_pods("-verify", 0, "RolledBack v1");
+    run_for(&mut world, 30).await;
+    assert_eq!(world.entry("a").phase, NodePhase::Completed);
+    assert!(mark(&world, "a", ANNOTATION_NEXT_BOOT).is_null());
+    assert_eq!(world.paths("/jobs/"), [""; 0]);
 }
