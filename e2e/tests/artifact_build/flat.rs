@@ -58,8 +58,10 @@ fn flat_manifests_are_built() {
         create_referenced_objects(fixture).await;
         let mut builds = Vec::new();
         for text in MANIFESTS {
-            // The only change: the checksum of such a large disk would take long.
-            let text = text.replace("diskSize: \"10G\"", "diskSize: \"100M\"");
+            // The checksum of such a large disk would take long. The third bundle gets a warning.
+            let text = text
+                .replace("diskSize: \"10G\"", "diskSize: \"100M\"")
+                .replace("[docker, k3s]", "[docker, k3s, script]");
             for object in cluster.apply_yaml(&text).await.unwrap() {
                 let types = object.types.as_ref();
                 if types.is_some_and(|types| types.kind == "OSArtifact") {
@@ -73,12 +75,14 @@ fn flat_manifests_are_built() {
         run_all(builds, FILES.len()).await;
         fixture.read_volumes("read-older-files", SCRIPT).await;
         let warnings = fixture.end_ready("advanced-build").await.warnings;
-        assert!(
-            warnings
-                .iter()
-                .any(|warning| warning.message.starts_with("grubConfig has no boot entry")),
-            "{warnings:?}"
-        );
+        for expected in ["grubConfig has no boot entry", "their /run.sh: script."] {
+            assert!(
+                warnings
+                    .iter()
+                    .any(|warning| warning.message.contains(expected)),
+                "{warnings:?}"
+            );
+        }
     });
 }
 

@@ -67,3 +67,10 @@ pub(crate) fn bundle(name: &str) -> Image {
 pub(crate) fn web() -> Image {
     operator::web_tools().unwrap()
 }
+
+/// Returns a bundle in the form of kairos-io/community-bundles.
+pub(crate) fn script_bundle() -> Image {
+    Image::new(ImageConfig::default())
+        .file("run.sh", 0o755, b"#!/bin/sh\n")
+        .unwrap()
+}

@@ -163,6 +163,8 @@ async fn put_images(nodes: &RealNodes) {
     ] {
         store.put_blobs(name, &vanilla).unwrap();
     }
+    let name = in_registry("docker.io/library/script:latest");
+    store.put(&name, images::script_bundle()).unwrap();
     for bundle in ["docker", "k3s"] {
         let name = in_registry(&format!("docker.io/library/{bundle}:latest"));
         store.put(&name, images::bundle(bundle)).unwrap();
