@@ -121,12 +121,13 @@ impl Site {
             .images()
             .put("registry.example.com/nodeop-controller:signed", agent)
             .unwrap();
+        let proxy = format!("http://{}", nodes::registry_address());
         let updates = json!({
             "enabled": true, "namespace": world.name(),
             // The test starts the Jobs.
             "schedule": "0 0 29 2 *",
             "mirror": "http://registry.example.com/own",
-            "extraEnv": [{"name": "HTTP_PROXY", "value": format!("http://{}", nodes::registry_address())}],
+            "extraEnv": [{"name": "HTTP_PROXY", "value": proxy}],
         });
         let placement = chart::root().join("deploy/policies/control-plane-only/values.yaml");
         let values = [
