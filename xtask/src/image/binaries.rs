@@ -13,7 +13,7 @@ use crate::workspace::{Workspace, cargo_home, compile};
 /// Links the C library statically. Its static part is in Debian's package libc6-dev.
 pub(crate) const STATIC: [&str; 2] = ["-C", "target-feature=+crt-static"];
 /// CPU time of the first release build for one platform, in minutes.
-pub(super) const RELEASE_CPU_MINUTES: u64 = 20;
+pub(super) const RELEASE_CPU_MINUTES: u64 = 27;
 /// The version of cargo-auditable, which writes the list of its crates into each binary.
 pub(super) const AUDITABLE_VERSION: &str = "0.7.7";
 /// Separator of the flags in the variable that cargo reads.
