@@ -33,7 +33,7 @@ async fn released_chart_and_manifest_install_operator() {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
     let registry = format!("{}/kairos", start_registry(&cluster).await);
-    release(here, &registry);
+    let printed = release(here, &registry);
     for name in CONTROLLERS {
         let reference = format!("{registry}/{name}:{VERSION}");
         assert_eq!(pushed_architectures(&reference), ARCHITECTURES);
@@ -64,10 +64,8 @@ async fn released_chart_and_manifest_install_operator() {
         );
     };
 
-    helm(&format!(
-        "install kairos-operator oci://{registry}/charts/kairos-operator --version={VERSION} \
-         --plain-http --create-namespace --wait"
-    ));
+    let install = printed.lines().find_map(|line| line.strip_prefix("helm "));
+    helm(&format!("{} --wait", install.unwrap()));
     runs_a_node_op(&world, "by-chart").await;
     // Upgrades from a self-built installation to a release, as in docs/install.md. The self-built
     // images do not exist.
@@ -147,7 +145,8 @@ async fn start_registry(cluster: &Cluster) -> String {
 }
 
 /// Releases empty images, because a release build takes too long. The files are in `files`.
-fn release(directory: &Path, registry: &str) {
+/// Returns what the command has printed.
+fn release(directory: &Path, registry: &str) -> String {
     let write = |name: String| fs::write(directory.join(name), "").unwrap();
     for architecture in ARCHITECTURES {
         write(format!("kubectl-kairos-linux-{architecture}.tar.gz"));
@@ -175,7 +174,7 @@ fn release(directory: &Path, registry: &str) {
         .env("PATH", path)
         // Under sudo, cargo is not in the PATH.
         .env("CARGO", env!("CARGO"))
-        .current_dir(chart::root()));
+        .current_dir(chart::root()))
 }
 
 fn pushed_architectures(reference: &str) -> Vec<String> {

@@ -135,11 +135,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         let repository = format!("{}/charts", names.registry);
         for chart in charts(&files) {
             connection.push_chart(&output.join(chart_file(chart)), &repository)?;
-            println!(
-                "pushed; to install it, run:\n\nhelm install {chart} oci://{repository}/{chart} \
-                 --version {} --namespace kairos-operator --create-namespace",
-                names.tag
-            );
+            let install = connection.install_command(&repository, chart, &names.tag);
+            println!("pushed; to install it, run:\n\n{install}");
         }
     }
     Ok(ExitCode::SUCCESS)

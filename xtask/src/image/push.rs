@@ -74,6 +74,15 @@ impl Connection {
         run(helm, repository, "helm registry login")
     }
 
+    /// Returns the command that installs a chart which [`Self::push_chart`] has pushed.
+    pub(crate) fn install_command(self, repository: &str, chart: &str, version: &str) -> String {
+        let flag = if self.plain_http { " --plain-http" } else { "" };
+        format!(
+            "helm install {chart} oci://{repository}/{chart} --version {version} \
+             --namespace kairos-operator --create-namespace{flag}"
+        )
+    }
+
     fn skopeo(self, archive: &Path, reference: &str) -> Command {
         let mut command = Command::new("skopeo");
         // The registry must serve the digest that this command prints.
