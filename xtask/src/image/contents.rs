@@ -63,13 +63,18 @@ fn contents(package: &Package) -> Option<Contents> {
 
 impl Contents {
     /// Returns the labels of the OCI image specification. Leaves out the source label if the source
-    /// is unknown.
-    pub(super) fn labels(&self, revision: &str, source: Option<&str>) -> BTreeMap<String, String> {
+    /// is unknown. The version is the tag, which the binaries report too.
+    pub(super) fn labels(
+        &self,
+        tag: &str,
+        revision: &str,
+        source: Option<&str>,
+    ) -> BTreeMap<String, String> {
         let source = source.or(self.repository.as_deref());
         let labels = [
             ("title", Some(&*self.name)),
             ("description", Some(&*self.description)),
-            ("version", Some(&*self.version)),
+            ("version", Some(tag)),
             ("licenses", Some(&*self.license)),
             ("revision", Some(revision)),
             ("source", source),
@@ -125,7 +130,7 @@ mod tests {
     #[test]
     fn source_label_needs_known_source() {
         let contents = for_workspace(&Workspace::load().unwrap()).remove(0);
-        let labels = contents.labels("abc", Some("https://example.com/repository"));
+        let labels = contents.labels("1", "abc", Some("https://example.com/repository"));
         for key in [
             "title",
             "description",
@@ -141,6 +146,6 @@ mod tests {
             repository: None,
             ..contents
         };
-        assert_eq!(unknown.labels("abc", None).len(), labels.len() - 1);
+        assert_eq!(unknown.labels("1", "abc", None).len(), labels.len() - 1);
     }
 }

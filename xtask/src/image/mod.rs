@@ -277,7 +277,7 @@ fn pack(
         for (platform, binaries) in binaries {
             let config = ImageConfig {
                 architecture: Some(platform.architecture()),
-                labels: contents.labels(&revision, source),
+                labels: contents.labels(&names.tag, &revision, source),
                 compression: Compression::Gzip,
                 ..ImageConfig::default()
             };
@@ -375,7 +375,7 @@ mod tests {
         let make = || {
             let directory = directory();
             let config = ImageConfig {
-                labels: contents().labels("abc", Some("https://example.com")),
+                labels: contents().labels("1", "abc", Some("https://example.com")),
                 compression: Compression::Gzip,
                 ..ImageConfig::default()
             };
@@ -454,6 +454,8 @@ mod tests {
                 .zip([("amd64", "x86_64"), ("arm64", "aarch64")])
             {
                 assert_eq!(blobs.architecture().unwrap(), architecture);
+                let config = String::from_utf8_lossy(&blobs.config);
+                assert!(config.contains(r#"image.version":"build-2""#), "{config}");
                 let mut layer = String::new();
                 let mut decoder = flate2::read::GzDecoder::new(&*blobs.layer);
                 decoder.read_to_string(&mut layer).unwrap();
