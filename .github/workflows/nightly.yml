@@ -23,8 +23,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # An older version, and the newest one. docs/tested.md says how others were tested.
-        version: [v1.33.x, v1.37.x]
+        # The oldest and the newest version that we support.
+        version: [v1.30.x, v1.37.x]
     steps:
     - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       with:

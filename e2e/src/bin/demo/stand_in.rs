@@ -113,17 +113,29 @@ async fn finish_jobs(client: &Client) -> anyhow::Result<()> {
         {
             continue;
         }
-        let now = Timestamp::now();
-        // The API server rejects a Job that is complete without having met its criteria.
-        let conditions = ["SuccessCriteriaMet", "Complete"]
-            .map(|condition| json!({"type": condition, "status": "True"}));
-        let status = status_patch(&json!({
-            "startTime": now, "completionTime": now, "succeeded": 1, "conditions": conditions,
-        }));
-        let params = PatchParams::default();
-        jobs.patch_status(&job.name_any(), &params, &status).await?;
+        // The API server rejects a Job that is complete without having met its criteria, but that
+        // of Kubernetes 1.30 rejects this condition.
+        match complete(&jobs, &job, &["SuccessCriteriaMet", "Complete"]).await {
+            Err(kube::Error::Api(error)) if error.code == 422 => {
+                complete(&jobs, &job, &["Complete"]).await?
+            }
+            completed => completed?,
+        };
     }
     Ok(())
+}
+
+async fn complete(jobs: &Api<Job>, job: &Job, conditions: &[&str]) -> kube::Result<Job> {
+    let now = Timestamp::now();
+    let conditions: Vec<Value> = conditions
+        .iter()
+        .map(|condition| json!({"type": condition, "status": "True"}))
+        .collect();
+    let status = status_patch(&json!({
+        "startTime": now, "completionTime": now, "succeeded": 1, "conditions": conditions,
+    }));
+    let params = PatchParams::default();
+    jobs.patch_status(&job.name_any(), &params, &status).await
 }
 
 fn status_patch(status: &Value) -> Patch<Value> {
