@@ -80,6 +80,29 @@ fn version_label_matches_image() {
 }
 
 #[test]
+fn notes_name_version_of_images() {
+    let home = tempfile::tempdir().unwrap();
+    for (tag, expected) in [
+        ("", env!("CARGO_PKG_VERSION")),
+        ("9.0.0-rc.1", "9.0.0-rc.1"),
+    ] {
+        // `helm template` does not print the notes.
+        let output = chart::helm(home.path())
+            .unwrap()
+            .args(["install", "--dry-run=client", "kairos-operator"])
+            .arg(chart::directory())
+            .arg(format!("--set=crds.install=false,image.tag={tag}"))
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let printed = String::from_utf8(output.stdout).unwrap();
+        let (_, notes) = printed.split_once("NOTES:\n").unwrap();
+        let start = format!("kairos-operator {expected} is installed.");
+        assert!(notes.starts_with(&start), "{notes}");
+    }
+}
+
+#[test]
 fn cluster_wide_names_start_with_kairos() {
     for document in documents(&render(&["--set=userRole=true"])) {
         let metadata = &document["metadata"];
