@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::machines::is_cordoned;
 use crate::state::app::{App, Function, Replica, Scale};
+use crate::state::faults::Fault;
 use crate::state::pod::{PodState, Run};
 use crate::store::{Kind, Object, items, text};
 use crate::world::{Actor, Deletion, World};
@@ -171,6 +172,17 @@ impl World {
                 && self.apps.exempt_namespace != Some(namespace)
                 && self.serving_replicas(app) == 0
         })
+    }
+
+    /// Returns why the API server refuses the new Pods of an application, if it does.
+    pub(crate) fn refusal(&self, app: usize) -> Option<&'static str> {
+        if self.has_fault(Fault::PodsRefused) {
+            Some("pods \"app\" is forbidden: violates PodSecurity \"restricted:latest\"")
+        } else if self.is_webhook_down(self.apps.all[app].namespace) {
+            Some("Internal error occurred: failed calling webhook \"policy.example.com\"")
+        } else {
+            None
+        }
     }
 
     /// Creates an object, or replaces the spec and the status of the existing one.

@@ -51,6 +51,12 @@ pub(crate) enum Disturbance {
     DatabasePrimary,
     /// The DaemonSet is deleted, and the Deployments are scaled down.
     ShrinkWorkloads,
+    /// The namespace of the workloads gets a policy that refuses new Pods. Running Pods stay.
+    RefusePods,
+    /// That policy is removed. This only follows `RefusePods`.
+    AdmitPods,
+    /// The applications that have a Pod on the node start to crash for reasons of their own.
+    BreakApps,
 
     /// The node reports `NotReady` for a short time.
     NotReady,
@@ -58,6 +64,8 @@ pub(crate) enum Disturbance {
     Flap,
     /// The machine restarts by itself.
     PowerCut,
+    /// The machine is switched off, and started again hours later.
+    OffForHours,
     /// The machine restarts into its previous image.
     FallBack,
     /// The machine goes down for good.
@@ -303,6 +311,8 @@ impl Disturbance {
             Self::UnevictablePod
             | Self::BarePod
             | Self::StuckPod
+            | Self::RefusePods
+            | Self::OffForHours
             | Self::Flap
             | Self::FallBack
             | Self::LowerImage

@@ -12,6 +12,7 @@ mod at_most_once;
 mod cordons;
 mod drained;
 mod limits;
+mod losses;
 mod no_surprises;
 mod one_image;
 mod progress;
@@ -350,6 +351,7 @@ impl World {
             Action::Reboot => work.reboot_permitted_at = work.reboot_permitted_at.or(Some(now)),
         }
         if action == Action::Claim {
+            self.check_no_refused_replacement(operation, node);
             self.note_claim(operation, node);
         }
         if action == Action::Command {

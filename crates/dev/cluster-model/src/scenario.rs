@@ -343,8 +343,11 @@ impl Scenario {
             | D::FallBack
             | D::CrashNodeOpController
             | D::StopUpgradeController => self.operation.is_upgrade(),
-            D::RemoveFinalizer | D::Revive | D::RollBackByHand => false,
+            D::RemoveFinalizer | D::Revive | D::RollBackByHand | D::AdmitPods | D::BreakApps => {
+                false
+            }
             D::KeepImage
+            | D::OffForHours
             | D::SetRollback
             | D::RestartAndRetry
             | D::Rename

@@ -34,6 +34,8 @@ const LATE_JOIN: Seconds = 200;
 const RETRY_AFTER_RESTART: Seconds = 70;
 /// Time after which the window of [`Disturbance::RenameInClosedWindow`] opens.
 const UNTIL_WINDOW: Seconds = 500;
+/// Time for which [`Disturbance::OffForHours`] keeps a machine off.
+const HOURS: Seconds = 2 * 3600;
 const FOREVER: Seconds = 1_000_000;
 const FOREIGN_FINALIZER: &str = "example.com/hold";
 /// Name of the operation that precedes a [`Operation::Repair`] or a [`Operation::NextUpgrade`].
@@ -310,11 +312,19 @@ impl World {
             D::StuckPod => self.add_workload(Profile::Stuck, &[target]),
             D::DatabasePrimary => self.add_workload(Profile::Database, &[target, peer]),
             D::ShrinkWorkloads => self.shrink_workloads(),
+            D::RefusePods => self.add_fault(Fault::PodsRefused, FOREVER),
+            D::AdmitPods => drop(self.faults.take(Fault::PodsRefused)),
+            D::BreakApps => self.break_apps_on(target),
 
             D::NotReady => self.start_short_outage(target),
             D::PeerNotReady => self.start_short_outage(peer),
             D::Flap => self.machine(target).health = Health::Flapping,
             D::PowerCut => self.reboot(target),
+            D::OffForHours => {
+                let until = self.now + HOURS;
+                self.script.time_off += HOURS;
+                self.power_off(target, Power::Rebooting { until });
+            }
             D::FallBack => self.fall_back(target),
             D::Die => self.power_off(target, Power::Dead),
             D::Revive => {

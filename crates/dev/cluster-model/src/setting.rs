@@ -29,6 +29,8 @@ pub(crate) enum Setting {
     NodeName,
     /// A slow Deployment of two replicas has no PDB. The first drain puts both on one node.
     SlowStart,
+    /// A Deployment without a PDB has a replica on each node.
+    Spread,
     /// A single replica on a local volume has a strict PDB, and another Pod has none.
     Singleton,
     /// A Deployment and a DaemonSet are broken before the operation starts.
@@ -87,6 +89,7 @@ impl Setting {
             Self::CrowdedEmptyDir => vec![(Profile::Cache, vec![first, first])],
             Self::NodeName => on_first(&[Profile::Device]),
             Self::SlowStart => vec![(Profile::Slow, vec![second, first])],
+            Self::Spread => vec![(Profile::Batch, hosts.to_vec())],
             Self::Singleton => on_first(&[Profile::Singleton, Profile::Batch]),
             Self::AlreadyBroken => on_first(&[Profile::Broken, Profile::BrokenDaemon]),
             Self::Storage => on_first(&[Profile::Batch, Profile::Critical, Profile::VolumeEngine]),

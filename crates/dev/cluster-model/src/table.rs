@@ -83,6 +83,7 @@ fn is_routine_in_rollback(disturbance: Disturbance) -> bool {
         D::Uncordon
             | D::KeepImage
             | D::PowerCut
+            | D::OffForHours
             | D::Pause
             | D::ChangeImage
             | D::Retry
@@ -238,6 +239,7 @@ fn is_routine(base: &Scenario, event: Event) -> bool {
                     && (is_at(Soaking) || event.moment == Moment::Succeeded)
         }
         (_, Setting::SlowCommand) => disturbance.is_user_action() && is_at(Running),
+        (_, Setting::Spread) => disturbance == D::RefusePods,
         (_, Setting::LocalDatabase | Setting::SlowStart) => {
             matches!(
                 disturbance,

@@ -125,6 +125,7 @@ impl World {
         self.observe_machines();
         self.observe_workloads();
         self.observe_apps();
+        self.observe_losses();
         self.deliver_watch_events();
     }
 

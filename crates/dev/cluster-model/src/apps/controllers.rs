@@ -50,6 +50,7 @@ impl World {
                     self.publish_controller(app, Kind::ReplicaSet, revision, replicas);
                     self.scale_pods(app, revision, replicas, &members);
                 }
+                self.publish_refusal(app);
             }
             Owner::Nobody => {}
             Owner::Job => {
@@ -97,6 +98,23 @@ impl World {
             |known: Object| kind != Kind::DaemonSet && known["spec"]["replicas"] != replicas;
         if is_rolled || known.is_none_or(is_scaled) {
             self.publish(kind, objects::controller(app, kind, revision, replicas));
+        }
+    }
+
+    /// Maintains the condition `ReplicaFailure` of a Deployment.
+    fn publish_refusal(&mut self, app: usize) {
+        let name = &self.apps.all[app].name;
+        let conditions = match self.refusal(app) {
+            Some(message) if self.pods_of(app).len() < self.apps.scales[app].replicas => json!([{
+                "type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
+                "message": message,
+            }]),
+            _ => json!(null),
+        };
+        let known = self.store.get(Kind::Deployment, name).unwrap();
+        if known["status"]["conditions"] != conditions {
+            let patch = json!({"status": {"conditions": conditions}});
+            self.patch(Kind::Deployment, known.name(), &patch, Actor::Kubernetes);
         }
     }
 
@@ -206,7 +224,7 @@ impl World {
         let app = &self.apps.all[replica.app];
         let node = app.bypasses_scheduler().then(|| app.nodes[replica.ordinal]);
         let is_node_gone = node.is_some_and(|node| self.node(node).is_none());
-        if !is_node_gone && !self.is_webhook_down(app.namespace) {
+        if !is_node_gone && self.refusal(replica.app).is_none() {
             self.create_member(replica, node);
         }
     }

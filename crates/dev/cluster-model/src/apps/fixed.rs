@@ -3,7 +3,7 @@
 use crate::profile::Profile;
 use crate::scenario::Shape;
 use crate::setting::Setting;
-use crate::state::app::Harm;
+use crate::state::app::{Harm, Startup};
 use crate::state::machine::Role;
 use crate::world::World;
 
@@ -48,6 +48,16 @@ impl World {
             .iter()
             .position(|app| app.name == name)
             .filter(|&app| self.apps.scales[app].replicas > 0)
+    }
+
+    /// Makes all Pods of the applications that have a Pod on this node crash from now on.
+    pub(crate) fn break_apps_on(&mut self, node: &str) {
+        for app in 0..self.apps.all.len() {
+            if self.members(app).iter().any(|member| member.node() == node) {
+                self.apps.all[app].startup = Startup::Never;
+            }
+        }
+        self.note_own_damage();
     }
 
     /// Deletes the DaemonSet, and scales each Deployment down to one replica.

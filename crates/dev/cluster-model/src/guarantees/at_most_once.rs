@@ -49,6 +49,7 @@ impl World {
         if let Some(operation) = self.node(node).as_ref().and_then(claimant) {
             self.check_needed(operation, node, "drained");
             self.check_disruption(operation, pod);
+            self.check_loss(operation, pod);
         }
         self.note_eviction(pod, node);
         self.check_evictable(pod);

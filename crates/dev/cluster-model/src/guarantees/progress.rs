@@ -65,11 +65,12 @@ impl World {
             .flat_map(|kind| self.store.list(kind))
             .find(|operation| !is_settled(operation));
         let last_change = self.history.last_progress.max(self.script.last_disturbance);
+        let is_in_time = self.now <= MAX_DURATION + self.script.time_off;
         if let Some(operation) = unsettled {
             self.history.last_busy = self.now;
             // An outage does not count toward a deadline.
             let since = last_change.max(self.api_up_since.unwrap_or_default());
-            let is_stuck = self.now > since + MAX_STALL || self.now > MAX_DURATION;
+            let is_stuck = self.now > since + MAX_STALL || !is_in_time;
             if is_stuck {
                 self.check_stuck(&operation);
             }
@@ -87,14 +88,14 @@ impl World {
                 // The sweep notices a fallback only after the node's claim has ended.
                 || (machine.runs_passive && self.has_pending_verification(name))
         });
-        if may_fall_back && self.scenario.operation.arms_watchdog() && self.now <= MAX_DURATION {
+        if may_fall_back && self.scenario.operation.arms_watchdog() && is_in_time {
             self.history.last_busy = self.now;
         }
         let nodes = self.store.list(Kind::Node);
         let has_leftovers = nodes.iter().any(|node| self.has_leftovers(node));
         let quiet = if has_leftovers { CLEANUP } else { 10 };
         let is_quiet = self.now >= last_change.max(self.history.last_busy) + quiet;
-        if may_reboot && self.now <= MAX_DURATION || !is_quiet || !self.script.is_idle() {
+        if may_reboot && is_in_time || !is_quiet || !self.script.is_idle() {
             return false;
         }
         self.check_leftovers();
@@ -215,6 +216,9 @@ impl World {
             if record.request == MAIN && !is_excused {
                 let explanation = format!("nothing was wrong with {node} for long enough");
                 self.violate(format!("G6 needless-{reason}"), explanation);
+            }
+            if matches!(&*reason, "WorkloadsNotReady" | "DaemonSetNotReady") {
+                self.check_damage_is_new(node);
             }
         } else if record.is_rollback {
             if entry["phase"] == "Completed" && reason != "Skipped" {

@@ -23,6 +23,8 @@ pub(crate) struct Script {
     pub(crate) delays: usize,
     pub(crate) has_main: bool,
     pub(crate) last_disturbance: Seconds,
+    /// The time for which machines are switched off, which prolongs the scenario.
+    pub(crate) time_off: Seconds,
 }
 
 impl Script {
@@ -37,6 +39,7 @@ impl Script {
             delays: scenario.setting.is_slow().into(),
             has_main: false,
             last_disturbance: 0,
+            time_off: 0,
         }
     }
 

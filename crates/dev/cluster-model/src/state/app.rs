@@ -288,10 +288,23 @@ pub(crate) struct Scale {
     pub(crate) serving_since: Option<Seconds>,
     /// Since when the replica with the ordinal 0 has been serving.
     pub(crate) first_serving_since: Option<Seconds>,
+    /// The evictions from which the application has not recovered.
+    pub(crate) loss: Option<Loss>,
     /// The ordinal of a database's primary.
     pub(crate) primary: usize,
     /// The ordinal of the previous primary, and the time at which it is back as a replica.
     pub(crate) demoted: Option<(usize, Seconds)>,
+}
+
+/// The serving Pods that the operator has evicted since an application was last whole.
+#[derive(Clone, Debug)]
+pub(crate) struct Loss {
+    /// The node of the first eviction.
+    pub(crate) node: String,
+    /// The number of serving Pods before that eviction.
+    pub(crate) serving_before: usize,
+    /// Since when Kubernetes has been refusing to create a replacement.
+    pub(crate) refused_since: Option<Seconds>,
 }
 
 /// What a node does with its Pods when it reboots.

@@ -17,6 +17,7 @@ pub(crate) enum Fault {
     SidecarInjected,
     InjectedInitFails,
     QuotaExceeded,
+    PodsRefused,
     HostPidDenied,
     NodePatchesDenied,
     WritesFail,

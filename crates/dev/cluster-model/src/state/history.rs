@@ -155,6 +155,8 @@ pub(crate) struct NodeRecord {
     /// The number of reboots that its watchdog has caused.
     pub(crate) fallbacks: u32,
     pub(crate) boots_of_passive: u32,
+    /// Whether applications have broken by themselves while it was in service and idle.
+    pub(crate) has_earlier_damage: bool,
     pub(crate) deleted_at: Option<Seconds>,
     /// The NodeOp that was disrupting it when its Node was deleted.
     pub(crate) lost_by: Option<String>,

@@ -416,6 +416,92 @@ mod rollback {
     }
 }
 
+/// Kubernetes refuses to create the Pods that replace evicted ones.
+mod refused_pods {
+    use super::*;
+
+    /// `batch` has a replica on each of three workers, and no PDB.
+    const REFUSED: &str = "Four/Worker/Spread/Preflight+0:RefusePods";
+
+    #[test]
+    fn upgrade_stops_at_first_lost_replica() {
+        let ending = play(&format!("RollbackUpgrade/{REFUSED}"));
+        assert_eq!(state(&ending, "w1"), ("v2", 0, false));
+        assert_eq!(ending.time_of(&["claims w2"]), None);
+        assert_eq!(reason(&ending), "ReplicasMissing");
+        assert!(message(&ending).contains("violates PodSecurity"));
+        assert!(ending.status["rollback"].is_null());
+    }
+
+    #[test]
+    fn drain_without_reboot_stops_too() {
+        let ending = play(&format!("Drain/{REFUSED}"));
+        assert_eq!(ending.time_of(&["claims w2"]), None);
+    }
+
+    #[test]
+    fn concurrent_drains_keep_last_replica() {
+        for operation in ["Upgrade", "Drain"] {
+            let ending = play(&format!(
+                "{operation}/{REFUSED}/Preflight+0:RaiseConcurrency"
+            ));
+            assert_eq!(ending.time_of(&["claims w3"]), None);
+        }
+    }
+
+    #[test]
+    fn upgrade_continues_when_pods_are_admitted() {
+        for events in [
+            "Succeeded+30:AdmitPods",
+            "Finished+5:AdmitPods/Finished+6:Retry",
+        ] {
+            let ending = play(&format!("WatchedUpgrade/{REFUSED}/{events}"));
+            assert_eq!(ending.status["phase"], "Completed");
+        }
+    }
+
+    #[test]
+    fn scale_down_ends_wait() {
+        let ending =
+            play("WatchedUpgrade/Four/Worker/Preflight+0:RefusePods/Succeeded+30:ShrinkWorkloads");
+        assert!(ending.time_of(&["claims w2"]).is_some());
+    }
+}
+
+/// Time passes between two attempts, or before a fallback.
+mod later {
+    use super::*;
+
+    #[test]
+    fn interrupted_drain_condemns_no_later_image() {
+        let ending = play(&format!(
+            "{ROLLS_BACK}/Singleton/Draining+2:UnevictablePod/Finished+200:BreakApps\
+             /Finished+260:DisableDrain/Finished+260:ChangeImage"
+        ));
+        assert_eq!(state(&ending, "w1"), ("v3", 0, false));
+        assert_eq!(ending.status["phase"], "Completed");
+    }
+
+    #[test]
+    fn image_that_has_fallen_back_condemns_no_later_one() {
+        let ending = play(&format!(
+            "{WATCHED}/ImageFailsVerification/Failed+450:Uncordon/Failed+600:BreakApps\
+             /Failed+660:ChangeImage"
+        ));
+        assert_eq!(state(&ending, "w1"), ("v3", 1, false));
+        assert_eq!(ending.status["phase"], "Completed");
+    }
+
+    #[test]
+    fn node_that_was_off_falls_back_after_its_start() {
+        let ending = play(&format!(
+            "{WATCHED}/ImageFailsVerification/Failed+30:OffForHours"
+        ));
+        assert_eq!(state(&ending, "w1"), ("v1", 1, true));
+        assert!(message(&ending).contains("has fallen back"));
+    }
+}
+
 /// For each state of a failed node, the administrator does what the status advises.
 mod advice {
     use super::*;
