@@ -133,7 +133,9 @@ impl PodChoice {
             && let Some(loss) = losses.iter().find(|loss| loss.delays_restart(pod))
         {
             let pdb = pdb::display(loss.pdb);
-            let why = if runs_to_completion(pod) {
+            let why = if let Some(failure) = pdb::explain_sync_failure(loss.pdb) {
+                format!("{why}, and {pdb} {failure}")
+            } else if runs_to_completion(pod) {
                 format!("{why}, and {pdb} keeps it until it has finished")
             } else {
                 format!("{why}, and it restarts in place when more Pods of {pdb} are Ready")

@@ -4,7 +4,6 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use operator_runtime::untrusted;
 
 use super::pdb;
 use crate::state::observed::phase;
@@ -40,12 +39,12 @@ impl<'a> Loss<'a> {
     }
 
     /// Returns `true` if waiting can help: the PDB allows the loss when all its Pods are healthy,
-    /// an operator may lift the PDB, or the Pod will finish. The drain also waits for an unreadable
-    /// PDB.
+    /// an operator may lift the PDB, or the Pod will finish. The drain also waits for a PDB
+    /// whose counters are unknown.
     pub(super) fn may_become_allowed(&self, pod: &Pod) -> bool {
         pdb::custom_resource(self.pdb, pod).is_some()
             || runs_to_completion(pod)
-            || untrusted::unreadable_reason(self.pdb).is_some()
+            || pdb::is_unknown(self.pdb)
             || pdb::tolerance(self.pdb) >= self.running
     }
 

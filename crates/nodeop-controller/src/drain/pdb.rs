@@ -8,6 +8,7 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatu
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
+use operator_runtime::text::one_line;
 use operator_runtime::untrusted;
 
 use super::pod::pvc_names;
@@ -17,6 +18,12 @@ use crate::workloads::pods::runs_to_completion;
 /// API groups of Kubernetes itself, with the `/` that follows them in an `apiVersion`. An owner in
 /// any other named group counts as a custom resource.
 const BUILT_IN: [&str; 3] = ["apps/", "batch/", "policy/"];
+/// The reason of a PDB's condition if Kubernetes cannot compute the PDB. It then denies every
+/// eviction, and leaves the other counters as they were. Source: `failSafe` in
+/// `pkg/controller/disruption/disruption.go` of Kubernetes.
+const SYNC_FAILED: &str = "SyncFailed";
+/// Maximum size of the message of that condition, in bytes.
+const MAX_SYNC_FAILURE_BYTES: usize = 150;
 
 /// Returns the PDBs that apply to the Pod. None applies to a Pod that is pending or finished.
 pub(crate) fn covering<'a>(
@@ -67,7 +74,9 @@ pub(crate) fn explain(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) -> Option<St
     let [pdb] = pod_pdbs else {
         return several(pod_pdbs);
     };
-    let why = if let Some(resource) = custom_resource(pdb, pod) {
+    let why = if let Some(why) = explain_sync_failure(pdb) {
+        why
+    } else if let Some(resource) = custom_resource(pdb, pod) {
         format!("is closed until the operator of {resource} can spare this Pod")
     } else if never_allows_eviction(pdb) && runs_to_completion(pod) {
         "keeps it until it has finished".to_owned()
@@ -81,6 +90,34 @@ pub(crate) fn explain(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) -> Option<St
         "allows no eviction until more of its Pods are Ready".to_owned()
     };
     Some(format!("{} {why}", display(pdb)))
+}
+
+/// Completes a sentence about a PDB that Kubernetes cannot compute, as when it has `maxUnavailable`
+/// and also selects the Pod of a Job. Returns `None` for any other PDB.
+pub(super) fn explain_sync_failure(pdb: &PodDisruptionBudget) -> Option<String> {
+    let failure = sync_failure(pdb)?;
+    Some(format!(
+        "allows no disruption while Kubernetes cannot compute it ({}), so check which Pods it \
+         selects",
+        one_line(failure, MAX_SYNC_FAILURE_BYTES)
+    ))
+}
+
+fn sync_failure(pdb: &PodDisruptionBudget) -> Option<&str> {
+    let conditions = pdb.status.as_ref()?.conditions.as_ref()?;
+    let failed = conditions
+        .iter()
+        .find(|found| found.reason == SYNC_FAILED)?;
+    Some(&failed.message)
+}
+
+/// Returns `true` if the counters in the PDB's status say nothing about its Pods: the PDB is
+/// unreadable, or Kubernetes has not computed it since its last edit, or has failed to.
+pub(super) fn is_unknown(pdb: &PodDisruptionBudget) -> bool {
+    let status = pdb.status.as_ref();
+    status.and_then(|status| status.observed_generation) < pdb.metadata.generation
+        || sync_failure(pdb).is_some()
+        || untrusted::unreadable_reason(pdb).is_some()
 }
 
 /// Returns why these PDBs will block the Pod's eviction permanently, unless an administrator acts.
@@ -101,7 +138,9 @@ pub(super) fn keeps_until_finished(pdbs: &[PodDisruptionBudget], pod: &Pod) -> b
     runs_to_completion(pod)
         && is_ready(pod)
         && !is_managed(pdbs, pod)
-        && covering(pdbs, pod).into_iter().any(never_allows_eviction)
+        && covering(pdbs, pod)
+            .into_iter()
+            .any(|pdb| never_allows_eviction(pdb) || sync_failure(pdb).is_some())
 }
 
 fn several(pdbs: &[&PodDisruptionBudget]) -> Option<String> {
@@ -138,7 +177,11 @@ pub(super) fn expected(pdb: &PodDisruptionBudget) -> usize {
 
 /// Returns how many Pods the PDB allows to be disrupted now.
 pub(crate) fn allowed_now(pdb: &PodDisruptionBudget) -> usize {
-    counter(pdb, |status| status.disruptions_allowed)
+    if is_unknown(pdb) {
+        0
+    } else {
+        counter(pdb, |status| status.disruptions_allowed)
+    }
 }
 
 /// Returns how many Pods the PDB allows to be disrupted when all are healthy.
@@ -163,19 +206,18 @@ pub(crate) fn may_expect_finished_pods(pdb: &PodDisruptionBudget) -> bool {
     matches!(minimum, Some(IntOrString::Int(_))) && unhealthy(pdb) > 0
 }
 
-/// Returns `true` if the PDB requires at least one healthy Pod. An unreadable PDB is assumed to
-/// require one.
+/// Returns `true` if the PDB requires at least one healthy Pod. A PDB whose counters are unknown
+/// is assumed to require one.
 pub(crate) fn requires_pods(pdb: &PodDisruptionBudget) -> bool {
-    counter(pdb, |status| status.desired_healthy) > 0 || untrusted::unreadable_reason(pdb).is_some()
+    counter(pdb, |status| status.desired_healthy) > 0 || is_unknown(pdb)
 }
 
 /// Returns `true` if the PDB requires all its expected Pods to be healthy.
 pub(super) fn never_allows_eviction(pdb: &PodDisruptionBudget) -> bool {
     let status = pdb.status.as_ref();
     status.is_some_and(|status| {
-        let is_current = status.observed_generation >= pdb.metadata.generation;
         let expected = status.expected_pods.unwrap_or_default();
-        is_current
+        !is_unknown(pdb)
             && expected > 0
             && status.desired_healthy.unwrap_or_default() >= expected
             && status.disruptions_allowed.unwrap_or_default() == 0

@@ -25,6 +25,7 @@ mod replacements;
 mod reporting;
 mod stalls;
 mod sweep;
+mod unknown_pdbs;
 mod untrusted;
 mod verification;
 mod workloads;

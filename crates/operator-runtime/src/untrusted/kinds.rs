@@ -110,7 +110,7 @@ impl Untrusted for PodDisruptionBudget {
         "spec",
         "status": {
             "observedGeneration", "expectedPods", "currentHealthy", "desiredHealthy",
-            "disruptionsAllowed",
+            "disruptionsAllowed", "conditions": CONDITION,
         },
     };
     const MAX_BYTES: Option<usize> = Some(16 << 10);
