@@ -4,8 +4,10 @@ use k8s_openapi::api::core::v1::Node;
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
+use crate::names::LABEL_BOOT_STATE;
+
 /// Annotation on a Node: a JSON object about the last detection, with its [`DetectionResult`] in
-/// the field `result`.
+/// the field `result`, and the boot ID in `boot`.
 pub const ANNOTATION_DETECTED: &str = "operator.kairos.io/detected";
 
 /// The result of a detection, in the annotation and in metrics.
@@ -24,16 +26,30 @@ pub enum DetectionResult {
 impl DetectionResult {
     /// Returns the result of the node's last detection, or `None` if none has finished.
     pub fn recorded_on(node: &Node) -> Option<Self> {
-        #[derive(Deserialize)]
-        struct Annotation {
-            result: DetectionResult,
-        }
-        let text = node
-            .metadata
-            .annotations
-            .as_ref()?
-            .get(ANNOTATION_DETECTED)?;
-        let annotation: Annotation = serde_json::from_str(text).ok()?;
-        Some(annotation.result)
+        Some(Annotation::from_node(node)?.result)
+    }
+}
+
+/// Returns the label `kairos.io/boot-state` if it describes the node's current boot. After a
+/// reboot, the label keeps its value until the next detection succeeds.
+pub fn current_boot_state(node: &Node) -> Option<&str> {
+    let last = Annotation::from_node(node)?;
+    let boot = &node.status.as_ref()?.node_info.as_ref()?.boot_id;
+    let state = node.metadata.labels.as_ref()?.get(LABEL_BOOT_STATE)?;
+    (last.result == DetectionResult::Kairos && last.boot == *boot).then_some(state)
+}
+
+/// The part of [`ANNOTATION_DETECTED`] that other programs read.
+#[derive(Deserialize)]
+struct Annotation {
+    result: DetectionResult,
+    #[serde(default)]
+    boot: String,
+}
+
+impl Annotation {
+    fn from_node(node: &Node) -> Option<Self> {
+        let annotations = node.metadata.annotations.as_ref()?;
+        serde_json::from_str(annotations.get(ANNOTATION_DETECTED)?).ok()
     }
 }

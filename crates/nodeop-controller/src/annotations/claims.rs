@@ -370,10 +370,7 @@ pub(crate) async fn claim(
     // The fallback from an earlier image stays in force until this operation has replaced that
     // image.
     if verification == Verification::Announce && PendingVerification::from_node(node).is_none() {
-        let pending = PendingVerification {
-            operation: owner.to_string(),
-            fallback: None,
-        };
+        let pending = PendingVerification::new(owner.to_string(), node);
         patch["metadata"]["annotations"][ANNOTATION_PENDING_VERIFICATION] =
             json!(pending.to_annotation());
     }

@@ -36,7 +36,7 @@ use crate::annotations::verification::{self, Fallback, PendingVerification, Revi
 use crate::context::Context;
 use crate::objects::image_name;
 use crate::state::observed::{annotation, boot_id, is_cordoned};
-use crate::state::system::failed_system;
+use crate::state::system::{failed_system, versions_hash};
 
 /// Returns the upgrade that this NodeOp belongs to, as `namespace/name`. Returns `None` for the
 /// NodeOps of the recovery system and of a rollback, which leave no marks.
@@ -148,7 +148,7 @@ pub(crate) async fn set_fallback(
                 image: image_name(node_op, &context.settings).to_owned(),
                 seconds,
                 boot_id: String::new(),
-                versions: String::new(),
+                versions: ready_since.map(|_| versions_hash(&node)),
                 time: None,
                 has_foreign_cordon: is_cordoned(&node) && claims::cordoned_by(&node).is_none(),
             };
@@ -158,6 +158,7 @@ pub(crate) async fn set_fallback(
     let after = fallback.clone().map(|fallback| PendingVerification {
         operation: Owner::from_node_op(node_op).to_string(),
         fallback: Some(fallback),
+        ..before
     });
     // An administrator may remove the annotation at this moment, and it must not come back.
     let annotations = json!({
@@ -182,10 +183,7 @@ pub(crate) async fn forget_fallback(
     if node_op.purpose() != Purpose::Install || verification::fallback(node).is_none() {
         return Ok(());
     }
-    let pending = PendingVerification {
-        operation: Owner::from_node_op(node_op).to_string(),
-        fallback: None,
-    };
+    let pending = PendingVerification::new(Owner::from_node_op(node_op).to_string(), node);
     let annotations = json!({ANNOTATION_PENDING_VERIFICATION: pending.to_annotation()});
     annotate(context, node, &annotations).await
 }
@@ -211,7 +209,7 @@ pub(crate) async fn review_fallback(context: &Context, node: &Node, now: Timesta
     };
     let is_claimed = claimed_by(node).is_some();
     let review = match &pending.fallback {
-        Some(fallback) => verification::review(node, fallback, now),
+        Some(fallback) => verification::review(node, fallback, &pending.previous, now),
         None if is_claimed => Review::Unchanged,
         None => Review::Cancelled,
     };

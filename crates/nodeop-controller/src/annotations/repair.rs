@@ -58,6 +58,7 @@ fn was_uncordoned_by_hand(node: &Node) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use api_types::detection::ANNOTATION_DETECTED;
     use api_types::names::ANNOTATION_CLAIMED_BY;
     use serde_json::{Value, json};
 
@@ -80,7 +81,11 @@ mod tests {
         let reboot = &json!({"status": {"nodeInfo": {"bootID": "boot-2"}}});
         let kernel = &json!({"status": {"nodeInfo": {"kernelVersion": "6.18.1"}}});
         let passive = &json!({"metadata": {"labels": {LABEL_BOOT_STATE: "passive"}}});
-        let cases: [(&str, &[&Value], bool); 11] = [
+        let detected = &annotated(
+            ANNOTATION_DETECTED,
+            r#"{"boot":"boot-2","result":"Kairos"}"#,
+        );
+        let cases: [(&str, &[&Value], bool); 12] = [
             ("healthy", &[], false),
             ("cordoned by hand", &[cordon], false),
             ("being drained", &[cordon, holder, own_claim], false),
@@ -89,7 +94,8 @@ mod tests {
             ("left schedulable", &[failed], true),
             ("label is outdated", &[failed, passive], true),
             ("power-cycled", &[failed, reboot], true),
-            ("rolled back by hand", &[failed, reboot, passive], false),
+            ("not labeled since", &[failed, reboot, passive], true),
+            ("rolled back", &[failed, reboot, passive, detected], false),
             ("upgraded by hand", &[failed, reboot, kernel], false),
             ("uncordoned by hand", &[failed, holder], false),
         ];

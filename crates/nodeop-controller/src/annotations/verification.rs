@@ -26,6 +26,7 @@
 //! the node is given Pods that could run elsewhere. It stays if the node is uncordoned only because
 //! its Pods have no other node.
 
+use api_types::detection::current_boot_state;
 use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_PENDING_VERIFICATION};
 use api_types::nodeop::{FallbackPhase, NodeFallback};
 use k8s_openapi::api::core::v1::Node;
@@ -39,7 +40,7 @@ use crate::state::system::versions_hash;
 /// How much earlier than announced a node may be back from its fallback. The watchdog starts to
 /// count when it sees the node Ready, which the controller learns a little later.
 const MAX_EARLY: SignedDuration = SignedDuration::from_mins(2);
-/// Time after the latest possible fallback at which the watchdog is considered stopped.
+/// Time in which a node is back from its fallback.
 const MAX_LATE: SignedDuration = SignedDuration::from_mins(10);
 
 /// The value of the annotation, as JSON.
@@ -47,6 +48,9 @@ const MAX_LATE: SignedDuration = SignedDuration::from_mins(10);
 pub(crate) struct PendingVerification {
     /// The NodeOp that has set the annotation, as `namespace/name@uid`.
     pub operation: String,
+    /// A hash of the versions that the kubelet has reported with the previous image.
+    #[serde(default)]
+    pub previous: String,
     /// Set once the node has failed after its reboot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback: Option<Fallback>,
@@ -63,8 +67,9 @@ pub(crate) struct Fallback {
     /// The last boot that the Node has reported.
     #[serde(rename = "bootID")]
     pub boot_id: String,
-    /// A hash of the versions that the kubelet has reported in that boot.
-    pub versions: String,
+    /// A hash of the versions that the kubelet reports with that image. `None` until the node is
+    /// known to have booted it.
+    pub versions: Option<String>,
     /// When the watchdog is expected to act. `None` if the node has not come back from its reboot,
     /// in which case `boot_id` is the boot before the upgrade.
     pub time: Option<Time>,
@@ -80,7 +85,6 @@ impl Fallback {
         let wait = SignedDuration::from_secs(self.seconds.into());
         Self {
             boot_id: boot_id(node).unwrap_or_default().to_owned(),
-            versions: versions_hash(node),
             time: ready_since.and_then(|since| since.checked_add(wait).ok().map(Time)),
             ..self
         }
@@ -96,6 +100,15 @@ impl Fallback {
 }
 
 impl PendingVerification {
+    /// Returns the annotation for a node that still runs what will be its previous image.
+    pub(crate) fn new(operation: String, node: &Node) -> Self {
+        Self {
+            operation,
+            previous: versions_hash(node),
+            fallback: None,
+        }
+    }
+
     /// Reads the annotation. The watchdog obeys any value, so one that cannot be parsed counts as
     /// an annotation without a fallback.
     pub(crate) fn from_node(node: &Node) -> Option<Self> {
@@ -134,21 +147,39 @@ pub(crate) enum Review {
     Cancelled,
 }
 
-/// Reviews the fallback of a node. Pure.
-pub(crate) fn review(node: &Node, fallback: &Fallback, now: Timestamp) -> Review {
+/// Reviews the fallback of a node. `previous` is [`PendingVerification::previous`]. Pure.
+///
+/// No Pod of the operation reports what the node has booted. Removing the annotation from a node
+/// that runs the failed image makes that image permanent, whereas no watchdog runs on the previous
+/// image. So a new boot counts as the fallback only with evidence. A node that is switched off for
+/// a night, for example, starts the failed image again, long after its fallback was due.
+pub(crate) fn review(node: &Node, fallback: &Fallback, previous: &str, now: Timestamp) -> Review {
     let late_by = fallback
         .time
         .as_ref()
         .map(|time| now.duration_since(time.0));
-    if boot_id(node).is_some_and(|boot| boot != fallback.boot_id) {
-        // No Pod reports what the node has booted. Two images may have the same versions, so the
-        // time of the reboot counts too.
-        let has_fallen_back = late_by
-            .is_some_and(|late| late >= -MAX_EARLY || versions_hash(node) != fallback.versions);
-        return if has_fallen_back {
-            Review::FellBack
-        } else {
-            Review::Restarted(fallback.clone().in_current_boot(node, Some(now)))
+    let is_new_boot = boot_id(node).is_some_and(|boot| boot != fallback.boot_id);
+    let has_rebooted_since_upgrade = is_new_boot || fallback.time.is_some();
+    if has_rebooted_since_upgrade && current_boot_state(node) == Some("passive") {
+        return Review::FellBack;
+    }
+    if is_new_boot {
+        let versions = versions_hash(node);
+        let restarted = |versions| {
+            let fallback = Fallback {
+                versions,
+                ..fallback.clone()
+            };
+            Review::Restarted(fallback.in_current_boot(node, Some(now)))
+        };
+        return match &fallback.versions {
+            Some(failed) if *failed != versions => Review::FellBack,
+            _ if versions != previous => restarted(Some(versions)),
+            // Both images may have these versions, so only the time of the reboot is left.
+            _ if late_by.is_some_and(|late| (-MAX_EARLY..=MAX_LATE).contains(&late)) => {
+                Review::FellBack
+            }
+            failed => restarted(failed.clone()),
         };
     }
     let had_cordon =
@@ -165,6 +196,8 @@ pub(crate) fn review(node: &Node, fallback: &Fallback, now: Timestamp) -> Review
 
 #[cfg(test)]
 mod tests {
+    use api_types::detection::ANNOTATION_DETECTED;
+    use api_types::names::LABEL_BOOT_STATE;
     use serde_json::{Value, json};
 
     use super::*;
@@ -181,38 +214,94 @@ mod tests {
         parse(&node)
     }
 
+    fn versions(kernel: &str) -> String {
+        versions_hash(&node("", kernel, &json!({})))
+    }
+
     /// A node that has been Ready with the new image since second 0, and falls back at 1800.
     fn pending() -> Fallback {
         let fallback = Fallback {
             image: "os:v2".to_owned(),
             seconds: 1800,
             boot_id: String::new(),
-            versions: String::new(),
+            versions: Some(versions("new")),
             time: None,
             has_foreign_cordon: false,
         };
         fallback.in_current_boot(&node("boot-2", "new", &json!({})), Some(at(0)))
     }
 
+    /// Reviews a node whose previous image has the same versions as the failed one.
+    fn review(node: &Node, fallback: &Fallback, now: Timestamp) -> Review {
+        super::review(node, fallback, &versions("new"), now)
+    }
+
     #[test]
     fn reboot_is_fallback_by_time_or_versions() {
         let review = |kernel, now| review(&node("boot-3", kernel, &json!({})), &pending(), at(now));
-        assert_eq!(review("new", 1850), Review::FellBack);
+        for now in [1680, 1850, 2400] {
+            assert_eq!(review("new", now), Review::FellBack);
+        }
         assert_eq!(review("old", 600), Review::FellBack);
-        let Review::Restarted(restarted) = review("new", 600) else {
-            panic!("a power cycle is no fallback");
-        };
-        assert_eq!(restarted.time, Some(Time(at(2400))));
-        assert_eq!(restarted.boot_id, "boot-3");
+        assert_eq!(review("old", 9000), Review::FellBack);
+        for now in [600, 1679, 2401, 9000] {
+            let Review::Restarted(restarted) = review("new", now) else {
+                panic!("a power cycle at {now} is no fallback");
+            };
+            assert_eq!(restarted.time, Some(Time(at(now + 1800))));
+            assert_eq!(restarted.boot_id, "boot-3");
+        }
+    }
+
+    #[test]
+    fn versions_of_failed_image_are_no_fallback_at_any_time() {
+        let node = node("boot-3", "new", &json!({}));
+        let found = super::review(&node, &pending(), &versions("old"), at(1850));
+        assert!(matches!(found, Review::Restarted(_)), "{found:?}");
+    }
+
+    #[test]
+    fn only_label_of_this_boot_shows_fallback() {
+        for (boot, result, expected) in [
+            ("boot-2", "Kairos", Review::FellBack),
+            ("boot-1", "Kairos", Review::Unchanged),
+            ("boot-2", "Failed", Review::Unchanged),
+        ] {
+            let detected = json!({"boot": boot, "result": result}).to_string();
+            let metadata = json!({"labels": {LABEL_BOOT_STATE: "passive"},
+                "annotations": {ANNOTATION_DETECTED: detected}});
+            let node = node("boot-2", "new", &json!({"metadata": metadata}));
+            assert_eq!(review(&node, &pending(), at(60)), expected);
+            // This node ran its passive image before the upgrade, and has not come back.
+            assert_eq!(review(&node, &down(), at(60)), Review::Unchanged);
+        }
+    }
+
+    fn down() -> Fallback {
+        Fallback {
+            time: None,
+            versions: None,
+            ..pending()
+        }
+    }
+
+    /// The boot loader starts the previous image once, and then tries the new one again.
+    #[test]
+    fn first_boot_of_new_image_is_no_fallback() {
+        let mut fallback = down();
+        for (boot, kernel) in [("boot-3", "old"), ("boot-4", "new")] {
+            let node = node(boot, kernel, &json!({}));
+            match super::review(&node, &fallback, &versions("old"), at(9000)) {
+                Review::Restarted(restarted) => fallback = restarted,
+                other => panic!("{boot}: {other:?}"),
+            }
+        }
+        assert_eq!(fallback.versions, Some(versions("new")));
     }
 
     #[test]
     fn node_that_comes_back_late_starts_counting() {
-        let down = Fallback {
-            time: None,
-            ..pending()
-        };
-        let review = review(&node("boot-3", "other", &json!({})), &down, at(9000));
+        let review = review(&node("boot-3", "other", &json!({})), &down(), at(9000));
         assert!(
             matches!(&review, Review::Restarted(late) if late.time == Some(Time(at(10_800)))),
             "{review:?}"

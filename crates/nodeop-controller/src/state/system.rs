@@ -1,8 +1,8 @@
 //! Recognizes the system that a node runs, from what its Node reports. Pure.
 
-use api_types::names::{ANNOTATION_FAILED_SYSTEM, LABEL_BOOT_STATE};
+use api_types::detection::current_boot_state;
+use api_types::names::ANNOTATION_FAILED_SYSTEM;
 use k8s_openapi::api::core::v1::Node;
-use kube::ResourceExt as _;
 use operator_runtime::names::short_hash;
 
 use crate::state::observed::{annotation, boot_id};
@@ -21,12 +21,8 @@ pub(crate) fn runs_failed_system(node: &Node) -> bool {
     };
     // In the boot that has failed, the node runs the failed system. In a later boot it does so if
     // it reports the same versions, unless it has booted its passive or recovery image: two images
-    // may report the same versions. The label is ignored in the failed boot, because it may still
-    // describe the boot before.
-    let runs_other_image = node
-        .labels()
-        .get(LABEL_BOOT_STATE)
-        .is_some_and(|state| state == "passive" || state == "recovery");
+    // may report the same versions.
+    let runs_other_image = matches!(current_boot_state(node), Some("passive" | "recovery"));
     boot == boot_hash(node) || (versions == versions_hash(node) && !runs_other_image)
 }
 
