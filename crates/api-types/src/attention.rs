@@ -76,6 +76,7 @@ impl NodeReason {
     pub fn needs_attention(self) -> bool {
         match self {
             Self::DrainBlocked
+            | Self::ReplicasMissing
             | Self::PodRejected
             | Self::RequestRejected
             | Self::PodNotStarting
@@ -104,6 +105,7 @@ impl NodeReason {
             | Self::Draining
             | Self::PodsKept
             | Self::BudgetBusy
+            | Self::AwaitingReplicas
             | Self::WorkloadsNotReady
             | Self::OtherNodesNotReady
             | Self::Retrying

@@ -61,6 +61,9 @@ pub enum NodeReason {
     /// Wait or result: the reboot is held back, because an earlier node has gone down after its
     /// success or is being verified again.
     EarlierNodeDown,
+    /// Wait or result: the drain does not start, because Kubernetes has not replaced the Pods that
+    /// an earlier drain has evicted.
+    ReplicasMissing,
 
     /// Wait: the preflight command is running.
     Checking,
@@ -76,6 +79,9 @@ pub enum NodeReason {
     /// Wait: another node is in progress whose Pods share a PodDisruptionBudget with Pods of this
     /// one, and cannot move.
     BudgetBusy,
+    /// Wait: the drain does not start yet, because the Pods that another drain has evicted are
+    /// still being replaced.
+    AwaitingReplicas,
     /// Wait, result or warning: workloads of the node have fewer Ready Pods than before its reboot.
     WorkloadsNotReady,
     /// Warning: other nodes were not Ready when this one was disrupted.

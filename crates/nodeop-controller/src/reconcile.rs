@@ -140,6 +140,7 @@ async fn observe<'a>(
         pdbs: Mutex::default(),
         volumes: OnceCell::new(),
         pod_events: OnceCell::new(),
+        missing_replicas: OnceCell::new(),
         context,
         node_op,
         owner,

@@ -20,6 +20,8 @@
 //! workload that it was waiting for, which takes two requests. If `Wait::next` then says to keep
 //! waiting, that is the result. Any other result is discarded, and all workloads are counted.
 //!
+//! After the release of the node, `shortfall` follows the workloads that are not back.
+//!
 //! An *upgraded* node has completed this operation or an earlier attempt, and has not failed since.
 //! `docs/contributing/drain-rules.md` states the same rules in prose.
 //!
@@ -37,6 +39,7 @@ pub(crate) mod read;
 pub(crate) mod record;
 pub(crate) mod recovery;
 pub(crate) mod replacements;
+pub(crate) mod shortfall;
 pub(crate) mod soak;
 #[cfg(test)]
 mod testing;

@@ -313,6 +313,16 @@ pub(crate) async fn set_record(
     annotate(context, node, &json!({ANNOTATION_WORKLOADS: record})).await
 }
 
+/// Like [`set_record`], unless the Node has changed since it was cached.
+pub(crate) async fn update_record(
+    context: &Context,
+    node: &Node,
+    record: Option<String>,
+) -> Result<()> {
+    let metadata = if_unchanged(node, &json!({ANNOTATION_WORKLOADS: record}));
+    unless_changed(patch(context, &node.name_any(), &metadata).await).map(drop)
+}
+
 /// Returns `true` if the operation has to verify a node that is up to date, because an earlier one
 /// has left its cordon or its mark there.
 pub(crate) async fn needs_verification(

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt;
 use operator_runtime::api::Result;
@@ -16,6 +16,7 @@ use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::stall::{self, STALL_THRESHOLD};
 use crate::workloads::counts::PodCounts;
 use crate::workloads::read::count_matching;
+use crate::workloads::shortfall::{self, Shortfall};
 use crate::workloads::workload::Workload;
 
 /// Time in which Kubernetes replaces a Pod that is gone, or updates the status of a PDB.
@@ -41,6 +42,27 @@ impl DrainPlan {
                 && !pdb::may_await_detach(&self.pdbs, pod);
             is_alone.then(|| format!("Give {workload} a second Ready Pod, or turn off its PDB."))
         })
+    }
+
+    /// Returns a workload that still has a Pod on the node, if the drain is stuck because
+    /// Kubernetes does not replace another one.
+    pub(super) async fn shortfall(
+        &self,
+        pass: &ReconcileContext<'_>,
+        node: &Node,
+        entry: &NodeStatus,
+        is_blocked: bool,
+    ) -> Result<Option<Shortfall>> {
+        if !is_blocked && !stall::is_stalled(entry, pass.now) {
+            return Ok(None);
+        }
+        let is_held = |workload: &Workload| {
+            self.choice.leaving_ready.contains_key(workload)
+                && !self.single_replicas.contains(workload)
+        };
+        let is_overdue = is_blocked || stall::duration(entry, pass.now) >= MIN_START_TIME;
+        let found = shortfall::holding_back(pass, node, is_held).await?;
+        Ok(found.filter(|found| found.is_refused() || (is_overdue && !found.is_starting)))
     }
 
     /// Returns `true` if a drain that cannot evict any Pod now is likely to continue by itself.

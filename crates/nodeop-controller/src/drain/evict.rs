@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use api_types::agent::StepResult;
 use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::{StreamExt as _, stream};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::policy::v1::{Eviction, PodDisruptionBudget};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions};
 use kube::ResourceExt as _;
@@ -37,6 +37,7 @@ use crate::state::entry::{MAX_MESSAGE_BYTES, StepOutcome};
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 use crate::workloads::before_command::DrainState;
+use crate::workloads::shortfall::Shortfall;
 
 /// Maximum number of evictions of one node that are in flight.
 const EVICTIONS_IN_FLIGHT: usize = 8;
@@ -108,11 +109,17 @@ pub(crate) struct Drain {
     pub is_blocked: bool,
     /// What to do about a blocked drain, if waiting longer cannot help.
     pub next_step: Option<String>,
+    /// The workload of a remaining Pod, if the Pod stays because Kubernetes does not replace the
+    /// others. This explains the wait better than a PDB, which nobody should relax now.
+    pub shortfall: Option<Shortfall>,
 }
 
 impl Drain {
     /// Returns a [`StepOutcome::Wait`] with the reason and message for the node's status.
     pub(crate) fn outcome(&self) -> StepOutcome {
+        if let Some(shortfall) = &self.shortfall {
+            return StepOutcome::Wait(WaitReason::DrainBlocked, shortfall.explain());
+        }
         let reason = if self.is_blocked {
             WaitReason::DrainBlocked
         } else {
@@ -140,10 +147,11 @@ impl DrainPlan {
     pub(crate) async fn evict(
         self,
         pass: &ReconcileContext<'_>,
-        node: &str,
+        live: &Node,
         entry: &NodeStatus,
         waves: Waves,
     ) -> Result<Drain> {
+        let node = name(live);
         let context = pass.context;
         let choice = &self.choice;
         // The drains of other nodes may be waiting for the memory that this plan has reserved, so
@@ -205,6 +213,7 @@ impl DrainPlan {
             && !self
                 .is_about_to_advance(pass, node, entry, &delayed)
                 .await?;
+        let shortfall = self.shortfall(pass, live, entry, is_blocked).await?;
         left.extend(choice.last_ready.iter().map(|(_, left)| left.clone()));
         left.extend(
             deferred
@@ -216,6 +225,7 @@ impl DrainPlan {
             state,
             is_blocked,
             next_step: is_blocked.then(|| self.advice_for_single_pod()).flatten(),
+            shortfall,
         })
     }
 

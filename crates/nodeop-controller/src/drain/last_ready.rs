@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::nodeop::{DrainOptions, NodeOpSpec, NodePhase, NodeStatus};
+use api_types::nodeop::{DrainOptions, NodeOpSpec, NodePhase, NodeReason, NodeStatus};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::Result;
@@ -14,17 +14,17 @@ use super::rules::Group;
 use super::{pdb, read};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::entry::is_in_progress;
+use crate::state::entry::{is_in_progress, warning};
 use crate::state::observed::{is_schedulable, name};
 use crate::state::stall;
 use crate::workloads::pods::is_available;
 use crate::workloads::read::{count_pods, desired};
 use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::replacements;
 use crate::workloads::workload::Workload;
+use crate::workloads::{replacements, shortfall};
 
 /// Returns the workloads in the node's `record` that had several Ready Pods before its drain, or
-/// before that of another node which has not completed.
+/// before that of another node, unless they have been whole since.
 ///
 /// For example, a drain evicts one of two replicas, and the command fails half a minute later. If
 /// the operation continues, the next node is claimed while the replacement is still starting. Its
@@ -38,22 +38,28 @@ pub(super) fn replicated(
         return BTreeSet::new();
     }
     // The claim has already taken over the counts of this operation's nodes in progress. The cache
-    // may still show the record of a node that has just completed.
+    // may still show the claim of a node that has just completed with all its workloads.
     let is_accounted_for = |node: &Node| {
-        pass.recorded_entry(name(node))
-            .is_some_and(|entry| is_in_progress(entry) || entry.phase == NodePhase::Completed)
+        pass.recorded_entry(name(node)).is_some_and(|entry| {
+            let are_workloads_back = entry.phase == NodePhase::Completed
+                && target.reboots
+                && warning(entry, NodeReason::WorkloadsNotReady).is_none();
+            is_in_progress(entry) || are_workloads_back
+        })
     };
-    let others: Vec<RecordedWorkloads> = target
+    target
         .other_nodes()
-        .filter(|node| !is_accounted_for(node))
-        .map(RecordedWorkloads::from_node)
-        .collect();
-    others
-        .iter()
-        .chain([record])
-        .flat_map(|record| &record.ready)
-        .filter(|(workload, ready)| **ready > 1 && record.ready.contains_key(workload))
-        .map(|(workload, _)| workload.clone())
+        .flat_map(|node| {
+            if is_accounted_for(node) {
+                RecordedWorkloads::from_node(node).short
+            } else {
+                shortfall::expected(node)
+            }
+        })
+        .chain(record.ready.clone())
+        .chain(record.short.clone())
+        .filter(|(workload, ready)| *ready > 1 && record.ready.contains_key(workload))
+        .map(|(workload, _)| workload)
         .collect()
 }
 
@@ -121,12 +127,16 @@ pub(super) async fn find(
         } else {
             !has_timed_out
         };
-        // A workload that was scaled down to one replica starts no replacement.
-        if is_worth_waiting
-            && desired(pass.context, &workload)
-                .await?
-                .may_have_several_replicas()
-        {
+        let stays = if is_worth_waiting {
+            // A workload that was scaled down to one replica starts no replacement.
+            let desired = desired(pass.context, &workload).await?;
+            desired.may_have_several_replicas()
+        } else {
+            // If Kubernetes has not replaced the other Pods, it will not replace this one either.
+            let lacking = shortfall::holding_back(pass, node, |other| *other == workload).await?;
+            lacking.is_some()
+        };
+        if stays {
             last.insert(workload, survivor.name.clone());
         }
     }

@@ -1,7 +1,7 @@
 //! The series that describe NodeOps and their nodes. The cache has only the metadata of NodeOps, so
 //! each reconcile records them. A new leader reconciles every NodeOp once.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use api_types::conditions::types;
@@ -39,22 +39,41 @@ const NODE: ObjectGauge = ObjectGauge {
     name: "nodeop_node_since_timestamp_seconds",
     help: "When a node of a NodeOp entered its step or failed",
 };
+/// Every Pod may read the metrics, so the series names no workload of a tenant (G7).
+const SHORT: ObjectGauge = ObjectGauge {
+    name: "nodeop_short_workloads",
+    help: "Workloads that have had fewer Ready Pods since an operation disrupted a node",
+};
 
-/// The series of each operation that this process has reconciled, by UID. Clones share them.
+/// The series about operations. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Operations(Arc<Mutex<HashMap<String, ObjectSeries>>>);
+pub(crate) struct Operations {
+    /// The series of each operation that this process has reconciled, by UID.
+    by_uid: Arc<Mutex<HashMap<String, ObjectSeries>>>,
+    /// What operations have left behind. These series outlive their operation.
+    short_workloads: Arc<Mutex<ObjectSeries>>,
+}
 
 impl Operations {
     /// Exports the series of the operations in this cache.
     pub(crate) fn export(&self, metrics: &Metrics, node_ops: Store<PartialObjectMeta<NodeOp>>) {
-        let recorded = Arc::clone(&self.0);
-        let gauges = &[&INFO, &NODES, &START, &COMPLETION, &NEXT_WINDOW, &NODE];
+        let recorded = self.clone();
+        let gauges = &[
+            &INFO,
+            &SHORT,
+            &NODES,
+            &START,
+            &COMPLETION,
+            &NEXT_WINDOW,
+            &NODE,
+        ];
         metrics.describe_objects(gauges, move || {
-            let recorded = recorded.lock();
+            let by_uid = recorded.by_uid.lock();
             node_ops
                 .state()
                 .iter()
-                .filter_map(|node_op| recorded.get(node_op.metadata.uid.as_ref()?).cloned())
+                .filter_map(|node_op| by_uid.get(node_op.metadata.uid.as_ref()?).cloned())
+                .chain([Arc::clone(&recorded.short_workloads.lock())])
                 .collect()
         });
     }
@@ -62,12 +81,23 @@ impl Operations {
     /// Records the status of an operation.
     pub(crate) fn record(&self, node_op: &NodeOp, status: &NodeOpStatus) {
         let uid = node_op.uid().unwrap_or_default();
-        self.0.lock().insert(uid, describe(node_op, status));
+        self.by_uid.lock().insert(uid, describe(node_op, status));
+    }
+
+    /// Records the number of short workloads for each node that has any.
+    pub(crate) fn record_short_workloads(&self, by_node: &BTreeMap<String, usize>) {
+        *self.short_workloads.lock() = by_node
+            .iter()
+            .map(|(node, count)| {
+                let count = i64::try_from(*count).unwrap_or(i64::MAX);
+                Labels::default().with("node", node).series(&SHORT, count)
+            })
+            .collect();
     }
 
     /// Forgets the operations whose UIDs are not in `existing`.
     pub(crate) fn retain(&self, existing: &HashSet<String>) {
-        self.0.lock().retain(|uid, _| existing.contains(uid));
+        self.by_uid.lock().retain(|uid, _| existing.contains(uid));
     }
 }
 

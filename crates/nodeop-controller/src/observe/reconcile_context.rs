@@ -17,6 +17,7 @@ use crate::observe::capacity;
 use crate::observe::other_operations::OtherOperations;
 use crate::observe::pod_events::PodEvents;
 use crate::state::blocker::Blocker;
+use crate::state::entry::StepOutcome;
 use crate::state::observed::readiness;
 use crate::state::timeouts::{ObservedTime, Position, Timeouts};
 
@@ -30,7 +31,7 @@ pub(crate) enum EarlierNode {
 }
 
 /// What one pass over an operation has observed. All of its nodes share it. It has only inputs,
-/// of which `pdbs`, `volumes` and `pod_events` are read when a node first needs them.
+/// of which those in a cell or a mutex are read when a node first needs them.
 pub(crate) struct ReconcileContext<'a> {
     /// What all reconciles share.
     pub context: &'a Context,
@@ -71,6 +72,8 @@ pub(crate) struct ReconcileContext<'a> {
     /// The Events about Pods, read when the first Pod is late. An error is stored too, because
     /// otherwise each late Pod would repeat the request and wait for its timeout.
     pub pod_events: OnceCell<Result<PodEvents>>,
+    /// The wait of the nodes whose drains cannot start, if a workload lacks Pods.
+    pub missing_replicas: OnceCell<Option<StepOutcome>>,
     /// The time at the start of the pass.
     pub now: Timestamp,
 }

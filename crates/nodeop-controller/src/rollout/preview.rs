@@ -31,6 +31,7 @@ use crate::state::reason::{REPAIR_CONTROL_PLANE, REPAIR_NODE};
 use crate::state::text::first_few;
 use crate::state::timeouts::SETTLE_TIME;
 use crate::workloads::read::{Desired, desired, ready_in_cluster, ready_on_node};
+use crate::workloads::shortfall;
 use crate::workloads::workload::{OWN_DEPLOYMENTS, ReadyCounts, Workload};
 
 /// Maximum number of workloads that are checked for whether they keep a Ready Pod.
@@ -72,6 +73,14 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
     let selected = selected(view);
     let mut blockers =
         operation_blockers(pass, selected.first().map(|(name, _)| name.as_str())).await?;
+    if let Some((_, first)) = selected.first()
+        && let Some(shortfall) = shortfall::holding_back(pass, first, |_| true).await?
+    {
+        blockers.push(blocker(
+            NodeReason::ReplicasMissing.into(),
+            shortfall.cause(),
+        ));
+    }
     let mut warnings = cluster_warnings(pass);
     let unexamined = unexamined::names(&view.node_op.spec, view.selector, view.nodes);
     if let Some(message) = unexamined::explanation(&unexamined) {

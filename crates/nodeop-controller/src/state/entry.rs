@@ -143,12 +143,15 @@ pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp
     entry.internal.wait = None;
     let (reason, message) = match outcome {
         StepOutcome::InProgress => (None, sentences([activity(entry), &watchdog])),
-        StepOutcome::Wait(WaitReason::DrainBlocked, cause) => {
+        StepOutcome::Wait(
+            reason @ (WaitReason::DrainBlocked | WaitReason::ReplicasMissing),
+            cause,
+        ) => {
             let StepResult {
                 text, next_step, ..
             } = StepResult::from(cause.as_str());
             let message = sentences([text.as_str(), &next_step.unwrap_or_default(), &watchdog]);
-            (Some(NodeReason::DrainBlocked), message)
+            (Some(reason.into()), message)
         }
         StepOutcome::Wait(reason, cause) => {
             let next_step = reason.next_step().unwrap_or_default();

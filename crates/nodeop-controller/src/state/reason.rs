@@ -28,6 +28,8 @@ pub(crate) enum WaitReason {
     Draining,
     DrainBlocked,
     BudgetBusy,
+    ReplicasMissing,
+    AwaitingReplicas,
     WorkloadsNotReady,
     Retrying,
     Paused,
@@ -64,6 +66,8 @@ impl WaitReason {
             | Self::Draining
             | Self::DrainBlocked
             | Self::BudgetBusy
+            | Self::ReplicasMissing
+            | Self::AwaitingReplicas
             | Self::WorkloadsNotReady
             | Self::Retrying
             | Self::Paused
@@ -100,6 +104,8 @@ impl From<WaitReason> for NodeReason {
             WaitReason::Draining => Self::Draining,
             WaitReason::DrainBlocked => Self::DrainBlocked,
             WaitReason::BudgetBusy => Self::BudgetBusy,
+            WaitReason::ReplicasMissing => Self::ReplicasMissing,
+            WaitReason::AwaitingReplicas => Self::AwaitingReplicas,
             WaitReason::WorkloadsNotReady => Self::WorkloadsNotReady,
             WaitReason::Retrying => Self::Retrying,
             WaitReason::Paused => Self::Paused,

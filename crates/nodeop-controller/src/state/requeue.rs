@@ -141,7 +141,9 @@ fn node_delay(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration
         (_, Some(NodeReason::Draining | NodeReason::VolumesAttached)) => {
             (waited / 2).clamp(SHORT_POLL, POLL)
         }
-        (_, Some(NodeReason::DrainBlocked)) => waited.clamp(POLL, IN_PROGRESS),
+        (_, Some(NodeReason::DrainBlocked | NodeReason::AwaitingReplicas)) => {
+            waited.clamp(POLL, IN_PROGRESS)
+        }
         (_, Some(NodeReason::WorkloadsNotReady)) => {
             let poll = (waited / 2).clamp(SOON, IN_PROGRESS);
             let next_check = match (&entry.internal.replacements, &entry.internal.workloads) {

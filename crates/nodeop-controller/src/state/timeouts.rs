@@ -106,6 +106,8 @@ pub(crate) enum Timer {
     NodeReady,
     /// Another control-plane node is down.
     ControlPlane,
+    /// Kubernetes does not replace the Pods of an earlier drain.
+    Replicas,
     /// Pods are being evicted.
     Drain,
     /// The Job is being created.
@@ -200,6 +202,8 @@ impl Timeouts<'_> {
             | Reason::ControlPlaneBusy
             | Reason::EarlierNodeDown
             | Reason::BudgetBusy
+            // The other node finishes, or the Pod that is starting gets too old to count.
+            | Reason::AwaitingReplicas
             // The node falls back, or `teardown::sweep` stops waiting for that; see
             // `verification::review`.
             | Reason::FallbackPending => Timeout::Queued,
@@ -265,6 +269,7 @@ impl Timeouts<'_> {
                 let seconds = self.spec.reboot_timeout_seconds.into();
                 Timeout::Deadline(Timer::Reboot, seconds, fail)
             }
+            Reason::ReplicasMissing => unless_zero(Timer::Replicas, self.drain_seconds(), fail),
             Reason::Draining | Reason::DrainBlocked => self.for_step(Step::Draining),
             Reason::WorkloadsNotReady => {
                 let seconds = self.spec.rollout.workload_timeout().into();
@@ -304,9 +309,8 @@ impl Timeouts<'_> {
             // A node is in AwaitingReboot without a reason only until its next reconcile.
             NodeStep::Waiting | NodeStep::AwaitingReboot => Timeout::Queued,
             NodeStep::Draining => {
-                let options = spec.drain_options.clone().unwrap_or_default();
                 let expiry = Expiry::Fail(FailureReason::DrainTimedOut);
-                unless_zero(Timer::Drain, options.timeout_seconds.into(), expiry)
+                unless_zero(Timer::Drain, self.drain_seconds(), expiry)
             }
             NodeStep::Starting => deadline(
                 Timer::JobCreation,
@@ -338,6 +342,11 @@ impl Timeouts<'_> {
                 )
             }
         }
+    }
+
+    fn drain_seconds(&self) -> i64 {
+        let options = self.spec.drain_options.clone().unwrap_or_default();
+        options.timeout_seconds.into()
     }
 
     /// Returns the seconds on a timer.
@@ -593,7 +602,7 @@ fn timed_out(timer: Timer, result: NodeReason) -> &'static str {
         (Timer::Check, NodeReason::PreflightFailed) => "The preflight did not finish within",
         (Timer::Check, _) => "No Pod succeeded on the node within",
         // The message of these waits already says what is missing.
-        (Timer::NodeReady | Timer::ControlPlane, _)
+        (Timer::NodeReady | Timer::ControlPlane | Timer::Replicas, _)
         | (Timer::Reboot, NodeReason::ControlPlaneNodeLost) => "Timed out after",
         (Timer::Drain, _) => "The drain did not finish within",
         (Timer::JobCreation, _) => "The Job of the command was not created within",

@@ -1,6 +1,6 @@
 //! Removes the claims and cordons of operations that are gone or have finished, and the `next-boot`
 //! annotations of nodes that have rebooted since. Follows the failed nodes that are going to fall
-//! back.
+//! back, and the workloads that operations have left short.
 //!
 //! Claims and cordons remain after the deletion of an operation with failed nodes, after a forced
 //! deletion, and after a late write by a previous leader.
@@ -29,6 +29,9 @@ use crate::context::{Context, WatchedNodeOp};
 use crate::state::entry::is_in_progress;
 use crate::state::observed::annotation;
 use crate::workloads::claim::{self, Ending};
+use crate::workloads::record::RecordedWorkloads;
+use crate::workloads::shortfall;
+use crate::workloads::workload::ReadyCounts;
 
 /// Interval of the sweep. A sweep that finds nothing sends no request.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -38,6 +41,37 @@ const MIN_AGE: Duration = Duration::from_mins(1);
 
 /// Sweeps for as long as the controller runs.
 pub(crate) async fn sweep_forever(context: Weak<Context>) {
+    // A tenant can make a list of Pods slow, which must not delay the end of a fallback.
+    tokio::join!(sweep_nodes(&context), follow_short_workloads(&context));
+}
+
+/// Counts the workloads that may be short: soon after a node has got such a record, and from then
+/// on once a minute.
+async fn follow_short_workloads(context: &Weak<Context>) {
+    let mut reviewed = (Vec::new(), Instant::now());
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let Some(context) = context.upgrade() else {
+            return;
+        };
+        let counts: Vec<ReadyCounts> = context
+            .nodes()
+            .values()
+            .map(|node| RecordedWorkloads::from_node(node).short)
+            .filter(|counts| !counts.is_empty())
+            .collect();
+        if counts == reviewed.0 && reviewed.1.elapsed() < MIN_AGE {
+            continue;
+        }
+        reviewed = (counts, Instant::now());
+        match shortfall::review(&context).await {
+            Ok(short) => context.metrics.operations.record_short_workloads(&short),
+            Err(error) => tracing::warn!(%error, "failed to count short workloads; retrying"),
+        }
+    }
+}
+
+async fn sweep_nodes(context: &Weak<Context>) {
     let mut found_since = BTreeMap::new();
     loop {
         tokio::time::sleep(INTERVAL).await;

@@ -4,8 +4,10 @@
 use std::collections::BTreeSet;
 
 use api_types::Purpose;
+use api_types::names::ANNOTATION_UNVERIFIED;
 use api_types::nodeop::{CordonOwner, NodeOp};
 use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::api::Result;
 
 use super::pods::{
@@ -15,10 +17,12 @@ use super::read::{Scope, is_ignored, ready_on_node, visit_pods};
 use super::record::{MAX_UNREADY, RecordedWorkloads};
 use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
 use crate::annotations::claims::{self, Cordon, Owner, RecordChange, claimed_by};
+use crate::annotations::repair::has_cordon_of_failure;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::is_finished;
-use crate::state::observed::{is_control_plane, name};
+use crate::state::observed::{annotation, is_control_plane, name, readiness_since};
+use crate::state::system::runs_failed_system;
 use crate::state::timeouts::min_ready;
 
 /// Maximum number of addons that a control-plane node adds to its workload record.
@@ -32,9 +36,10 @@ pub(crate) async fn record(
 ) -> Result<RecordedWorkloads> {
     let spec = &pass.node_op.spec;
     if spec.rollout.workload_timeout() == 0 {
-        return Ok(record.bounded());
+        let earlier = RecordedWorkloads::from_node(node);
+        return Ok(record.with_short_of(&earlier).bounded());
     }
-    let earlier = RecordedWorkloads::from_node(node);
+    let earlier = inheritance(node, spec.rollout.workload_timeout(), pass.now);
     if spec.reboot_on_success || spec.drains() {
         let others: Vec<RecordedWorkloads> = pass
             .nodes
@@ -42,11 +47,19 @@ pub(crate) async fn record(
             .filter(|other| is_in_progress(pass, other))
             .map(|other| RecordedWorkloads::from_node(other))
             .collect();
+        // A replacement that Kubernetes has created late has yet to test the image.
+        let late: Vec<RecordedWorkloads> = pass
+            .nodes
+            .values()
+            .map(|any| RecordedWorkloads::from_node(any).expecting_unreplaced())
+            .filter(|late| !late.ready.is_empty())
+            .collect();
         // If an earlier drain is waiting for an unready Pod, do not record that Pod as already
         // unready, or this node would ignore it.
         let is_awaited = |workload: &Workload, pod: &Pod| {
             others
                 .iter()
+                .chain(&late)
                 .chain([&earlier])
                 .any(|other| other.ready.contains_key(workload) && !other.was_unready(pod))
         };
@@ -60,9 +73,41 @@ pub(crate) async fn record(
         for other in &others {
             record.align_with(other);
         }
+        for late in late {
+            record.inherit(late);
+        }
     }
     record.inherit(earlier);
     Ok(record.bounded())
+}
+
+/// Returns the part of a node's record that its next claim inherits.
+///
+/// The record says what an operation may have broken, but only for a while. Suppose that a drain
+/// times out, and days later an application on that node breaks by itself. If the next upgrade
+/// expected that application to be Ready, it would fail a good image, and so would every later one.
+fn inheritance(node: &Node, timeout_seconds: i32, now: Timestamp) -> RecordedWorkloads {
+    let record = RecordedWorkloads::from_node(node);
+    let timeout = SignedDuration::from_secs(timeout_seconds.into());
+    let is_old = |time: Timestamp| now.duration_since(time) >= timeout;
+    let is_in_service = !has_cordon_of_failure(node)
+        && !runs_failed_system(node)
+        && readiness_since(node).is_some_and(is_old);
+    match &record.interrupted_at {
+        Some(time) if is_old(time.0) => record.only_short(),
+        Some(_) => record,
+        None if !is_in_service => record,
+        // The node has left the image of a failed upgrade.
+        None if annotation(node, ANNOTATION_UNVERIFIED).is_some() => record.only_short(),
+        // Nothing shows whether a failed command has been undone, except that its damage has ended.
+        None => {
+            record
+                .only(record.ready.keys().filter(|workload| {
+                    workload.is_daemon_set() || record.short.contains_key(workload)
+                }))
+                .with_short_of(&record)
+        }
+    }
 }
 
 /// Returns `true` if an operation is working on the node. The cache may still show the claim of the
@@ -139,14 +184,16 @@ async fn count_in_cluster(
 /// How an operation ends on a node. This decides what happens to the record of its workloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// The node works after its reboot, so the record is removed.
+    /// The node works after its reboot, and its workloads are back, so the record is removed.
     Rebooted,
+    /// The node works after its reboot, but a workload is not back. Only the counts stay.
+    RebootedShort,
     /// The operation may have broken workloads, so the next one inherits the record.
     Failed,
     /// The drain has ended without a command. The next drain, of this node or of another one,
     /// needs the counts from before the evictions.
     Interrupted,
-    /// Nothing is known about the workloads, so only an inherited record stays.
+    /// Nothing is known about the workloads, so only their counts stay, or an inherited record.
     Other,
 }
 
@@ -161,23 +208,43 @@ pub(crate) async fn release(
     ending: Ending,
 ) -> Result<Option<CordonOwner>> {
     claims::release(context, name, owner, cordon, |node| {
-        record_after(node, owner, ending)
+        record_after(node, owner, ending, context.requests.now())
     })
     .await
 }
 
-fn record_after(node: &Node, owner: &Owner, ending: Ending) -> RecordChange {
+fn record_after(node: &Node, owner: &Owner, ending: Ending, now: Timestamp) -> RecordChange {
     let claimant = claimed_by(node);
     let is_own = claimant.as_ref() == Some(owner);
-    let record = RecordedWorkloads::from_node(node);
-    let is_new = is_own && !record.inherited;
-    match ending {
-        Ending::Rebooted if is_own || claimant.is_none() => RecordChange::Remove,
-        Ending::Other if is_new => RecordChange::Remove,
-        Ending::Interrupted if is_new => replace_with(&record.for_interrupted_drain()),
-        Ending::Rebooted | Ending::Other | Ending::Interrupted | Ending::Failed => {
-            RecordChange::Keep
+    // A node that is only verified again has no claim.
+    let is_judged = is_own || claimant.is_none();
+    let before = RecordedWorkloads::from_node(node);
+    let is_new = is_own && !before.inherited;
+    let mut record = before.clone();
+    let after = match ending {
+        Ending::Rebooted if is_judged => {
+            let is_back =
+                |workload: &Workload, count: u32| before.ready.get(workload) >= Some(&count);
+            record
+                .short
+                .retain(|workload, count| !is_back(workload, *count));
+            record.only_short()
         }
+        Ending::RebootedShort if is_judged => record.assume_short().only_short(),
+        Ending::Other if is_new => record.assume_short().only_short(),
+        Ending::Interrupted if is_new => record.assume_short().for_interrupted_drain(now),
+        Ending::Failed if is_judged => record.assume_short(),
+        Ending::Other | Ending::Interrupted if is_own => record.assume_short(),
+        Ending::Rebooted
+        | Ending::RebootedShort
+        | Ending::Other
+        | Ending::Interrupted
+        | Ending::Failed => return RecordChange::Keep,
+    };
+    if after == before {
+        RecordChange::Keep
+    } else {
+        replace_with(&after.bounded())
     }
 }
 

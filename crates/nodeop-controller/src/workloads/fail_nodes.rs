@@ -161,12 +161,13 @@ pub(crate) async fn fail_suspects(
 pub(super) async fn add_to_record(
     pass: &ReconcileContext<'_>,
     name: &str,
-    mut record: RecordedWorkloads,
+    record: RecordedWorkloads,
 ) -> Result<Option<Node>> {
     let node = claims::read_node(pass.context, name).await?;
     let Some(node) = node.filter(|node| claimed_by(node).is_none()) else {
         return Ok(None);
     };
+    let mut record = record.assume_short();
     record.inherit(RecordedWorkloads::from_node(&node));
     marks::set_record(pass.context, &node, record.bounded().to_annotation()).await?;
     Ok(Some(node))

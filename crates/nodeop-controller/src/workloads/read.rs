@@ -46,14 +46,26 @@ pub(crate) async fn visit_pods(
     scope: Scope<'_>,
     mut visit: impl FnMut(Workload, &Pod),
 ) -> Result<()> {
+    let visit_unfinished = |workload: Workload, pod: &Pod| {
+        if !is_finishing(pod) {
+            visit(workload, pod);
+        }
+    };
+    visit_all_pods(context, scope, visit_unfinished).await
+}
+
+/// Like [`visit_pods`], including the finished Pods.
+pub(super) async fn visit_all_pods(
+    context: &Context,
+    scope: Scope<'_>,
+    mut visit: impl FnMut(Workload, &Pod),
+) -> Result<()> {
     let selector = match scope {
         Scope::Node(node) => format!("spec.nodeName={node}"),
         Scope::Namespace(namespace) => format!("metadata.namespace={namespace}"),
     };
     let keep_none = |pod: Pod| {
-        if let Some(workload) = Workload::for_pod(&pod)
-            && !is_finishing(&pod)
-        {
+        if let Some(workload) = Workload::for_pod(&pod) {
             visit(workload, &pod);
         }
         Ok(None)

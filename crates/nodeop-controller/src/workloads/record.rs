@@ -3,19 +3,25 @@
 //! [`RecordedWorkloads`] is stored in an annotation of the Node, not in the status, for four
 //! reasons: it is written by the patch that claims the node, other operations read it, it outlives
 //! a failed operation, and the records of thousands of nodes would not fit into one object.
+//!
+//! A record that outlasts its claim has two parts, which expire separately. The next claim of the
+//! same node inherits `ready`, as long as `claim` says so. The field `short` concerns the drains of
+//! all nodes, until `shortfall` has seen its workloads whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
 use api_types::names::ANNOTATION_WORKLOADS;
 use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::pods::pod_id;
 use super::workload::{ReadyCounts, Workload};
 use crate::state::observed::annotation;
 
-/// Maximum total size of the workload names in a record, in bytes. The PDB names have the same
+/// Maximum total size of the workload names in a record, in bytes. Each of its lists has this
 /// limit. It is enough for the default maximum of 110 Pods per node.
 const MAX_NAMES_BYTES: usize = 8 << 10;
 /// Maximum number of unready Pods in a record.
@@ -49,9 +55,16 @@ pub(crate) struct RecordedWorkloads {
     /// `true` if `ready` includes what an earlier operation had found before it failed on the node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inherited: bool,
-    /// `true` if this record remains from a drain that no command has followed.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub interrupted: bool,
+    /// When the node was released, if this record remains from a drain that no command has
+    /// followed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub interrupted_at: Option<Time>,
+    /// The counts of the workloads that an earlier disruption of the node may have left short.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub short: ReadyCounts,
+    /// Those of `short` that lack a Pod, or have got it only minutes ago.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unreplaced: BTreeSet<Workload>,
 }
 
 impl RecordedWorkloads {
@@ -65,7 +78,7 @@ impl RecordedWorkloads {
 
     /// Returns the value of the annotation. `None` if there is nothing to record.
     pub(crate) fn to_annotation(&self) -> Option<String> {
-        if self.ready.is_empty() && self.pdbs.is_empty() {
+        if self.ready.is_empty() && self.pdbs.is_empty() && self.short.is_empty() {
             return None;
         }
         serde_json::to_string(self).ok()
@@ -115,11 +128,45 @@ impl RecordedWorkloads {
 
     /// Returns the part of the record that the next drain needs after an interruption. The evicted
     /// Pods are gone, but their replacements still have to become Ready.
-    pub(super) fn for_interrupted_drain(&self) -> Self {
+    pub(super) fn for_interrupted_drain(&self, now: Timestamp) -> Self {
         Self {
-            interrupted: true,
+            interrupted_at: Timestamp::from_second(now.as_second()).ok().map(Time),
             ..self.without_daemon_sets()
         }
+        .with_short_of(self)
+    }
+
+    /// Returns the record with all its workloads in `short`, because nothing has shown that they
+    /// are back.
+    pub(super) fn assume_short(mut self) -> Self {
+        let counts = self.without_daemon_sets().ready;
+        raise(&mut self.short, counts);
+        self
+    }
+
+    /// Returns the part about the workloads that may be short.
+    pub(super) fn only_short(&self) -> Self {
+        Self {
+            unready: self.unready.clone(),
+            ..Self::default()
+        }
+        .with_short_of(self)
+    }
+
+    /// Returns the record with the fields `short` and `unreplaced` of another one added.
+    pub(super) fn with_short_of(mut self, other: &Self) -> Self {
+        raise(&mut self.short, other.short.clone());
+        self.unreplaced.extend(other.unreplaced.iter().cloned());
+        self
+    }
+
+    /// Returns a record that expects the `unreplaced` workloads to be Ready again.
+    pub(super) fn expecting_unreplaced(&self) -> Self {
+        let short = Self {
+            ready: self.short.clone(),
+            ..self.only_short()
+        };
+        short.only(&self.unreplaced)
     }
 
     /// Adds the workloads of a failed operation or an interrupted drain. The Pods that were
@@ -129,11 +176,10 @@ impl RecordedWorkloads {
         self.pdbs.extend(earlier.pdbs);
         self.protected.extend(earlier.protected);
         self.unready.extend(earlier.unready);
-        self.inherited = !earlier.ready.is_empty() && !earlier.interrupted;
-        for (workload, count) in earlier.ready {
-            let known = self.ready.entry(workload).or_default();
-            *known = count.max(*known);
-        }
+        self.inherited = !earlier.ready.is_empty() && earlier.interrupted_at.is_none();
+        self.unreplaced.extend(earlier.unreplaced);
+        raise(&mut self.ready, earlier.ready);
+        raise(&mut self.short, earlier.short);
     }
 
     /// Raises each count to the count in the record of another node in progress. The Pods that the
@@ -166,7 +212,15 @@ impl RecordedWorkloads {
             )
         });
         let ready: ReadyCounts = first_that_fit(ready, |(workload, _)| bytes(workload)).collect();
+        let short: ReadyCounts =
+            first_that_fit(self.short, |(workload, _)| bytes(workload)).collect();
         Self {
+            unreplaced: self
+                .unreplaced
+                .into_iter()
+                .filter(|workload| short.contains_key(workload))
+                .collect(),
+            short,
             omitted: NonZeroUsize::new(total - ready.len()),
             protected: self
                 .protected
@@ -180,6 +234,14 @@ impl RecordedWorkloads {
             pdbs: first_that_fit(self.pdbs, String::len).collect(),
             ..self
         }
+    }
+}
+
+/// Adds `others` to `counts`, keeping the higher count of each workload.
+pub(super) fn raise(counts: &mut ReadyCounts, others: ReadyCounts) {
+    for (workload, count) in others {
+        let known = counts.entry(workload).or_default();
+        *known = count.max(*known);
     }
 }
 
@@ -199,7 +261,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::parse;
+    use crate::testing::{at, parse};
 
     fn workload(text: &str) -> Workload {
         text.to_owned().try_into().unwrap()
@@ -273,7 +335,7 @@ mod tests {
             ..RecordedWorkloads::default()
         };
         for (earlier, workloads, inherited) in [
-            (found.for_interrupted_drain(), 2, false),
+            (found.for_interrupted_drain(at(0)), 2, false),
             (found, 3, true),
             (RecordedWorkloads::default(), 0, false),
         ] {

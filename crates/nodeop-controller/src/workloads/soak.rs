@@ -13,7 +13,8 @@ use super::fail_nodes::{self, Afterward, StepVerdict};
 use super::pods::Runs;
 use super::record::RecordedWorkloads;
 use super::timer::WaitTimer;
-use super::{log, read};
+use super::workload::Workload;
+use super::{log, read, shortfall};
 use crate::annotations::claims::{self, cordoned_by};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, set_warning};
@@ -184,13 +185,21 @@ async fn act(
         WorkloadAction::FailUpgradedNodes => {
             fail_others(not_back(entry, "The nodes with these Pods have failed."))
         }
-        // The Pods may be on a node that the failed upgrade has rebooted.
-        WorkloadAction::Warn if pass.node_op.purpose().is_rollback() => {
-            StepVerdict::Own(not_back(entry, "Check their Pods."))
-        }
         WorkloadAction::Warn => {
-            let explanation = "Nothing points to a rebooted node as the cause. Check their Pods.";
-            StepVerdict::Own(not_back(entry, explanation))
+            let is_missing = |workload: &Workload| {
+                missing_replicas
+                    .iter()
+                    .any(|missing| missing.workload == *workload)
+            };
+            let explanation = match shortfall::find(pass, node, is_missing).await? {
+                Some(found) => found.why(),
+                // The Pods may be on a node that the failed upgrade has rebooted.
+                None if pass.node_op.purpose().is_rollback() => "Check their Pods.".to_owned(),
+                None => {
+                    "Nothing points to a rebooted node as the cause. Check their Pods.".to_owned()
+                }
+            };
+            StepVerdict::Own(not_back(entry, &explanation))
         }
     }))
 }

@@ -183,7 +183,7 @@ impl Untrusted for Deployment {
     const FIELDS: Fields = fields! {
         "metadata": METADATA,
         "spec": {"replicas", "template": {"spec": {"nodeName", "containers": CONTAINER}}},
-        "status": {"replicas", "readyReplicas", "availableReplicas"},
+        "status": {"replicas", "readyReplicas", "availableReplicas", "conditions": CONDITION},
     };
 }
 

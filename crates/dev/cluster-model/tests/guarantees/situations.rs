@@ -475,8 +475,8 @@ mod later {
     #[test]
     fn interrupted_drain_condemns_no_later_image() {
         let ending = play(&format!(
-            "{ROLLS_BACK}/Singleton/Draining+2:UnevictablePod/Finished+200:BreakApps\
-             /Finished+260:DisableDrain/Finished+260:ChangeImage"
+            "{ROLLS_BACK}/Singleton/Draining+0:StuckPod/Finished+200:BreakApps\
+             /Finished+260:ChangeImage"
         ));
         assert_eq!(state(&ending, "w1"), ("v3", 0, false));
         assert_eq!(ending.status["phase"], "Completed");

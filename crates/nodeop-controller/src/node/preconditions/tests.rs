@@ -44,6 +44,7 @@ async fn unmet_after(change: impl FnOnce(&World)) -> [Option<Unmet>; 2] {
         pdbs: Mutex::default(),
         volumes: OnceCell::new(),
         pod_events: OnceCell::new(),
+        missing_replicas: OnceCell::new(),
         now: world.now(),
     };
     let unmet = async |action| match Box::pin(check(&pass, NODE, &entry, action)).await.unwrap() {

@@ -31,7 +31,7 @@ use crate::workloads::before_command::DrainState;
 use crate::workloads::claim::{self, Ending};
 use crate::workloads::fail_nodes::{Afterward, StepVerdict};
 use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::{pdb_lock, recovery, replacements};
+use crate::workloads::{pdb_lock, recovery, replacements, shortfall};
 
 /// Maximum number of precondition checks in one call. A claim is followed by another check, and may
 /// hit a conflict.
@@ -328,11 +328,21 @@ async fn claim_first(
             return Ok(Some(outcome));
         }
     }
+    let plan = drain::plan(pass, node, None).await?;
+    let pdbs = plan.as_ref().map(DrainPlan::all_pdbs).unwrap_or_default();
+    if let Some(wait) = pdb_lock::cached_pdb_wait(pass, node, &pdbs) {
+        return Ok(Some(wait));
+    }
+    // This comes before the blockers of the plan: a PDB that protects the last replica is no error.
+    if let Some(wait) = shortfall::wait_before_drain(pass, node).await? {
+        // The Pods may need something that is broken on another node.
+        return Ok(Some(match &pass.next_repair {
+            Some(first) => start_over(pass, &name, entry, Some(first.clone())).await?,
+            None => wait,
+        }));
+    }
     let mut record = RecordedWorkloads::default();
-    if let Some(plan) = drain::plan(pass, node, None).await? {
-        if let Some(wait) = pdb_lock::cached_pdb_wait(pass, node, &plan.all_pdbs()) {
-            return Ok(Some(wait));
-        }
+    if let Some(plan) = plan {
         record.pdbs.clone_from(plan.staying_pdbs());
         record.protected = plan.protected_workloads();
         record.evicts_pinned = plan.evicts_pinned();
@@ -390,7 +400,7 @@ async fn evict(
         };
     // Evict before publishing the Event. An eviction may need a list, and a list that follows a
     // write waits up to 100 ms for the API server's cache.
-    let evicted = plan.evict(pass, &node.name_any(), entry, waves).await;
+    let evicted = plan.evict(pass, node, entry, waves).await;
     if !is_draining {
         claims::announce(pass.context, node, &pass.owner, claims::NodeEvent::Draining).await;
     }

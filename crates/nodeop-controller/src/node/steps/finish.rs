@@ -21,7 +21,9 @@ use crate::cleanup;
 use crate::node::recheck;
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::entry::{MAX_MESSAGE_BYTES, StepOutcome, failure, is_in_progress, set_warning};
+use crate::state::entry::{
+    MAX_MESSAGE_BYTES, StepOutcome, failure, is_in_progress, set_warning, warning,
+};
 use crate::state::observed::{is_cordoned, is_schedulable, readiness};
 use crate::state::placement::has_substitute;
 use crate::state::reason::{FailureReason, WaitReason};
@@ -29,6 +31,7 @@ use crate::state::text::sentences;
 use crate::state::unreadable::explain_unreadable;
 use crate::workloads::claim::{self, Ending};
 use crate::workloads::record::RecordedWorkloads;
+use crate::workloads::shortfall;
 
 /// Maximum size of the next step that a command names, in bytes.
 const MAX_NEXT_STEP_BYTES: usize = 680;
@@ -95,6 +98,9 @@ pub(super) async fn finish(
     };
     if let Some(node) = node {
         update_marks(pass, node, entry, &outcome).await?;
+        if matches!(outcome, StepOutcome::Completed(_)) && !spec.reboot_on_success {
+            warn_of_missing_pods(pass, node, entry).await;
+        }
     }
     let was_cordoned = spec.cordons() && entry.internal.claim_time.is_some() && node.is_some();
     // A node that has never had a slot has no claim. It needs a release only if it has the cordon
@@ -292,6 +298,20 @@ fn describe_node(
     (!facts.is_empty()).then(|| format!("The node {}", facts.join(" and ")))
 }
 
+/// Warns if an operation without a reboot leaves a workload without some of its Pods. Such an
+/// operation waits for no workload, so nothing else would report that on its last node.
+async fn warn_of_missing_pods(pass: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus) {
+    let record = RecordedWorkloads::from_node(node);
+    match shortfall::find(pass, node, |workload| record.ready.contains_key(workload)).await {
+        Ok(Some(found)) if !found.is_starting => {
+            set_warning(entry, NodeReason::WorkloadsNotReady, Some(&found.cause()));
+        }
+        Ok(_) => {}
+        // The node has to be released in any case, and the alert does not depend on the warning.
+        Err(error) => tracing::warn!(%error, "failed to count the replacements of evicted pods"),
+    }
+}
+
 /// Records on the Node whether an upgrade leaves it unverified.
 async fn update_marks(
     pass: &ReconcileContext<'_>,
@@ -321,6 +341,9 @@ fn ending(spec: &NodeOpSpec, entry: &NodeStatus, outcome: &StepOutcome) -> Endin
         // The replacements of the evicted Pods may still be starting when the next drain begins.
         StepOutcome::Failed(..) if !is_changed && spec.drains() => Ending::Interrupted,
         _ if !spec.reboot_on_success => Ending::Other,
+        StepOutcome::Completed(_) if warning(entry, NodeReason::WorkloadsNotReady).is_some() => {
+            Ending::RebootedShort
+        }
         StepOutcome::Completed(_) => Ending::Rebooted,
         _ if is_changed => Ending::Failed,
         _ => Ending::Other,

@@ -173,3 +173,23 @@ pub(super) fn move_to(world: &World, path: &str, namespace: &str) {
     world.remove(path);
     world.put(&path.replace("shop", namespace), object);
 }
+
+/// Makes the Deployment `web` say that the API server refuses its Pods, with this message.
+pub(super) fn refuse_pods(world: &World, message: &str) {
+    let condition = json!({"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
+        "message": message});
+    let status = json!({"status": {"conditions": [condition]}});
+    world.patch(&owner_path("Deployment", "web"), status);
+}
+
+/// Returns an upgrade of `a`, `b` and `c`, in which `a` has completed. The Deployment `web` had
+/// Pods on these nodes, and gets no new ones because of `refusal`.
+pub(super) async fn lost_replica(hosts: &[&str], refusal: &str) -> World {
+    let mut world = draining_upgrade(&["a", "b", "c"], &json!({}));
+    deploy(&world, "Deployment", "web", hosts, &json!({}));
+    refuse_pods(&world, refusal);
+    world.reach("a", NodeStep::Verifying).await;
+    wait_out_workload_timeout(&mut world).await;
+    assert_eq!(world.entry("a").phase, NodePhase::Completed);
+    world
+}

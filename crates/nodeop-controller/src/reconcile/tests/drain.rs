@@ -63,8 +63,9 @@ mod last_ready_pod {
     #[tokio::test(start_paused = true)]
     async fn stays_while_replacement_from_failed_node_starts() {
         let record = r#"{"ready":{"ReplicaSet shop/web":2}}"#;
+        let released = r#"{"ready":{"ReplicaSet shop/web":2},"short":{"ReplicaSet shop/web":2}}"#;
         for (annotations, stays) in [
-            (json!({RECORD: record}), true),
+            (json!({RECORD: released}), true),
             // The cache has not seen the release yet.
             (json!({RECORD: record, ANNOTATION_CLAIMED_BY: OWN}), true),
             (

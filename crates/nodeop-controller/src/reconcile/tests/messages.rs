@@ -231,6 +231,30 @@ async fn with_workloads(log: &mut Log) {
         .await;
 }
 
+async fn with_refused_pods(log: &mut Log) {
+    let mut world = lost_replica(&["a", "b", "c"], "CAUSE").await;
+    log.record_until_timeout(&mut world, "an evicted Pod is not replaced")
+        .await;
+    let mut world = lost_replica(&["a", "b"], "CAUSE").await;
+    log.record(&mut world, "only one Pod is left").await;
+    claim(&world, "a", OTHER);
+    log.record(&mut world, "the node of the evicted Pod is in progress")
+        .await;
+    let mut world = rolling(TWO_NODES, &json!({}));
+    deploy(&world, "Deployment", "web", &["a", "a"], &json!({}));
+    refuse_pods(&world, "CAUSE");
+    run_for(&mut world, 120).await;
+    log.record_until_timeout(&mut world, "the last Pod is on the same node")
+        .await;
+    let mut world = rolling(TWO_NODES, &json!({"excludeNodes": ["b"]}));
+    deploy(&world, "Deployment", "web", &["a"], &json!({}));
+    refuse_pods(&world, "CAUSE");
+    world.reach("a", NodeStep::Verifying).await;
+    wait_out_workload_timeout(&mut world).await;
+    log.record(&mut world, "a Pod of the last node is not replaced")
+        .await;
+}
+
 async fn in_the_command(log: &mut Log) {
     let mut world = World::new(&cordon(), &["a"]);
     world.reject("POST /apis/batch", 403);
@@ -393,6 +417,7 @@ async fn all_situations() -> Log {
     Box::pin(in_the_preflight(&mut log)).await;
     Box::pin(in_the_drain(&mut log)).await;
     Box::pin(with_workloads(&mut log)).await;
+    Box::pin(with_refused_pods(&mut log)).await;
     Box::pin(in_the_command(&mut log)).await;
     Box::pin(in_the_reboot(&mut log)).await;
     Box::pin(after_the_reboot(&mut log)).await;

@@ -123,14 +123,17 @@ async fn last_ready_pod_known_from_other_node_has_timeout() {
     let mut world = second_node_is_next();
     world.put(&node_path("c"), json!(*node("c", &json!({}))));
     world.patch(NODE_OP, json!({"spec": {"excludeNodes": ["a", "c"]}}));
-    let record = r#"{"ready":{"StatefulSet shop/db":2}}"#;
+    let record = r#"{"ready":{"StatefulSet shop/db":2},"short":{"StatefulSet shop/db":2}}"#;
     annotate(&world, "c", &json!({RECORD: record}));
     deploy(&world, "StatefulSet", "db", &["b"], &json!({}));
     let scaled = json!({"spec": {"replicas": 2}});
     world.patch(&owner_path("StatefulSet", "db"), scaled);
+    let leaving = json!({"metadata": {"deletionTimestamp": world.now(), "finalizers": ["slow"]}});
+    add_pod(&world, "StatefulSet", "db-old", "c", &leaving);
     settle(&mut world).await;
     assert!(exists(&world, "db-0"));
 
+    world.remove(&pod_path("db-old"));
     add_unready_pod(&world, "StatefulSet", "db-1", "a");
     run_for(&mut world, 700).await;
     assert!(!exists(&world, "db-0"), "{}", message(&world, "b"));

@@ -1,0 +1,248 @@
+//! G9: an operation stops at the first replica that Kubernetes does not replace.
+
+use api_types::agent::Step;
+use api_types::nodeop::NodeState;
+use api_types::rollback::RollbackScope;
+
+use super::*;
+
+const REFUSAL: &str = "pods \"web-7d9f\" is forbidden: error looking up service account shop/web: \
+                       serviceaccount \"web\" not found";
+const SPREAD: &[&str] = &["a", "b", "c"];
+
+fn assert_held_back(world: &World, node: &str) {
+    assert_eq!(reason(world, node), "ReplicasMissing");
+    assert_eq!(world.claim_and_cordon(node), (false, false));
+}
+
+/// Returns the field `short` in the record of a node.
+fn short(world: &World, node: &str) -> Value {
+    let record = mark(world, node, RECORD);
+    let record = record.as_str().map(|json| json.parse::<Value>().unwrap());
+    record.unwrap_or_default()["short"].take()
+}
+
+mod next_node {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn waits_uncordoned_and_fails_unchanged() {
+        let mut world = lost_replica(SPREAD, REFUSAL).await;
+        assert!(
+            warning(&world, "a", "WorkloadsNotReady")
+                .unwrap()
+                .contains(REFUSAL)
+        );
+        assert_held_back(&world, "b");
+        assert_eq!(event_type(&world, "ReplicasMissing").unwrap(), "Warning");
+        world.reconcile_after(3500).await;
+        assert_held_back(&world, "b");
+        world.reconcile_after(100).await;
+        assert_failed(&world, "b", NodeReason::ReplicasMissing, REFUSAL);
+        assert_eq!(world.entry("b").state, Some(NodeState::Unchanged));
+        assert!(exists(&world, "web-1") && exists(&world, "web-2"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn starts_when_nothing_is_missing_or_user_accepts() {
+        let endings: [fn(&mut World); 7] = [
+            |world| add_unready_pod(world, "Deployment", "web-3", "c"),
+            |world| {
+                let stuck = json!({"metadata": {"deletionTimestamp": world.now(), "finalizers": ["x"]},
+                    "status": {"phase": "Failed"}});
+                add_pod(world, "Deployment", "web-3", "c", &stuck);
+            },
+            |world| {
+                world.patch(
+                    &owner_path("Deployment", "web"),
+                    json!({"spec": {"replicas": 2}}),
+                )
+            },
+            |world| world.remove(&owner_path("Deployment", "web")),
+            |world| world.patch(NODE_OP, json!({"spec": {"workloadTimeoutSeconds": 0}})),
+            |world| world.ignore_workloads_in("shop"),
+            |world| annotate(world, "a", &json!({RECORD: null})),
+        ];
+        for (index, end) in endings.into_iter().enumerate() {
+            let mut world = lost_replica(SPREAD, REFUSAL).await;
+            end(&mut world);
+            run_for(&mut world, 10).await;
+            assert_eq!(world.claim_and_cordon("b"), (true, true), "{index}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_pod_replaces_nothing() {
+        let mut world = lost_replica(SPREAD, REFUSAL).await;
+        let evicted = json!({"status": {"phase": "Failed"}});
+        add_pod(&world, "Deployment", "web-3", "c", &evicted);
+        run_for(&mut world, 20).await;
+        assert_held_back(&world, "b");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pod_that_was_broken_before_hides_no_loss() {
+        let mut world = draining_upgrade(SPREAD, &json!({}));
+        deploy(&world, "Deployment", "web", SPREAD, &json!({}));
+        set_pod_ready(&world, "web-2", false);
+        world.reach("a", NodeStep::Verifying).await;
+        wait_out_workload_timeout(&mut world).await;
+        assert_held_back(&world, "b");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn late_replacement_tests_image() {
+        let mut world = lost_replica(&["a", "c", "c"], REFUSAL).await;
+        world.sweep_for(20).await;
+        add_unready_pod(&world, "Deployment", "web-3", "a");
+        run_for(&mut world, 700).await;
+        assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "web-3");
+        assert_eq!(count(&world, "/jobs/"), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn late_replacement_is_not_awaited_for_ever() {
+        let mut world = lost_replica(&["a", "c", "c"], REFUSAL).await;
+        world.sweep_for(20).await;
+        add_unready_pod(&world, "Deployment", "web-3", "a");
+        world.sweep_for(700).await;
+        world.reach("b", NodeStep::Running).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn repair_and_rollback_are_exempt() {
+        let mut world = lost_replica(SPREAD, REFUSAL).await;
+        annotate(&world, "c", &left_by_failure());
+        world.reach("c", NodeStep::Running).await;
+        assert_eq!(world.claim_and_cordon("b"), (false, false));
+
+        let mut world = lost_replica(SPREAD, REFUSAL).await;
+        let command = json!({"spec": {"command": RollbackScope::AnyImage.command(Step::Apply)}});
+        next_attempt(&world, &with(rollback_of(&["b"]), &command));
+        world.reach("b", NodeStep::Running).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn preview_names_missing_pods() {
+        let mut world = lost_replica(SPREAD, REFUSAL).await;
+        next_attempt(&world, &json!({"spec": {"paused": true}}));
+        world.reconcile().await.unwrap();
+        assert_previewed(&world, "blockers", &[("ReplicasMissing", REFUSAL)]);
+    }
+
+    /// An ordered StatefulSet creates `db-1` only when `db-0` is Ready.
+    #[tokio::test(start_paused = true)]
+    async fn slow_stateful_set_does_not_use_up_timeout() {
+        let fields = json!({"concurrency": 1, "drainOptions": {"timeoutSeconds": 60}});
+        let mut world = World::new(&with(drain(), &fields), &["a", "b"]);
+        deploy(&world, "StatefulSet", "db", &["a", "a"], &json!({}));
+        set_pdb(&world, "db", Pdb::with_pods(2));
+        world.reach("a", NodeStep::Running).await;
+        add_unready_pod(&world, "StatefulSet", "db-0", "b");
+        world.end_jobs("Complete");
+        run_for(&mut world, 300).await;
+        assert_eq!(warning(&world, "a", "WorkloadsNotReady"), None);
+        assert_eq!(reason(&world, "b"), "AwaitingReplicas");
+        run_for(&mut world, 400).await;
+        assert_failed(
+            &world,
+            "b",
+            NodeReason::ReplicasMissing,
+            "describe statefulset db",
+        );
+    }
+}
+
+mod last_pod {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn stays_without_advice_to_give_it_up() {
+        for has_pdb in [false, true] {
+            let mut world = rolling(&["a", "b"], &json!({}));
+            deploy(&world, "Deployment", "web", &["a", "a"], &json!({}));
+            refuse_pods(&world, REFUSAL);
+            if has_pdb {
+                set_pdb(&world, "web", Pdb::with_pods(2).requiring(1));
+                world.reject("/web-1/eviction", 500);
+                settle(&mut world).await;
+                world.put(
+                    &pdb_path("web"),
+                    Pdb::with_pods(1).requiring(1).for_app("web"),
+                );
+            }
+            run_for(&mut world, 60).await;
+            world.reconcile_after(3000).await;
+            assert_eq!(reason(&world, "a"), "DrainBlocked");
+            world.reconcile_after(600).await;
+            assert_failed(&world, "a", NodeReason::DrainTimedOut, REFUSAL);
+            assert!(exists(&world, "web-1"));
+            for advice in ["PDB", "Unblock", "delete", "workloadTimeoutSeconds"] {
+                assert!(!message(&world, "a").contains(advice), "{advice}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pdb_is_not_called_unsatisfiable() {
+        let mut world = lost_replica(&["a", "b"], REFUSAL).await;
+        set_pdb(&world, "web", Pdb::with_pods(1).requiring(1));
+        run_for(&mut world, 20).await;
+        assert_held_back(&world, "b");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waits_for_replacement_after_drain_without_reboot() {
+        let mut world = World::new(&with(drain(), &json!({"concurrency": 1})), SPREAD);
+        deploy(&world, "Deployment", "web", &["a", "b"], &json!({}));
+        world.reach("a", NodeStep::Running).await;
+        add_unready_pod(&world, "Deployment", "web-2", "c");
+        world.end_jobs("Complete");
+        run_for(&mut world, 100).await;
+        assert!(exists(&world, "web-1"));
+        set_pod_ready(&world, "web-2", true);
+        world.reach("b", NodeStep::Running).await;
+    }
+}
+
+mod counts {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn stay_until_workload_is_whole() {
+        let mut world = lost_replica(SPREAD, REFUSAL).await;
+        add_unready_pod(&world, "Deployment", "web-3", "c");
+        world.sweep_for(20).await;
+        assert_eq!(short(&world, "a"), json!({"Deployment shop/web": 3}));
+        set_pod_ready(&world, "web-3", true);
+        world.sweep_for(20).await;
+        assert_eq!(mark(&world, "a", RECORD), Value::Null);
+
+        // A quota is lowered later.
+        world.remove(&pod_path("web-3"));
+        run_for(&mut world, 10).await;
+        assert_eq!(world.claim_and_cordon("b"), (true, true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn outlive_operation_without_reboot() {
+        let mut world = World::new(&with(drain(), &json!({"excludeNodes": ["b"]})), &["a", "b"]);
+        deploy(&world, "Deployment", "web", &["a", "b"], &json!({}));
+        refuse_pods(&world, REFUSAL);
+        world.reach("a", NodeStep::Running).await;
+        world.end_jobs("Complete");
+        settle(&mut world).await;
+        assert!(world.status().message.unwrap().contains(REFUSAL));
+        assert_eq!(short(&world, "a"), json!({"Deployment shop/web": 2}));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn outlive_deleted_drain() {
+        let mut world = rolling(SPREAD, &json!({}));
+        deploy(&world, "Deployment", "web", &["a", "a"], &json!({}));
+        run_for(&mut world, 30).await;
+        delete_operation(&world);
+        world.reconcile().await.unwrap();
+        assert_eq!(short(&world, "a"), json!({"Deployment shop/web": 2}));
+    }
+}

@@ -1,0 +1,422 @@
+//! Follows the workloads that a disruption has left with fewer Pods.
+//!
+//! Each claim counts the Ready Pods anew, so one loss would become the baseline of the next node.
+//! Suppose that a new policy refuses the Pods of a Deployment with three replicas. Its running Pods
+//! are unharmed, so nobody notices. Three drains would then expect three, two and one Pod back, and
+//! the operation would complete with none left.
+//!
+//! So a released node keeps the counts of its workloads in the field `short` of its record, until
+//! [`review`] has seen them whole. While a workload has fewer Pods than such a count, no drain
+//! starts, and its last Ready Pod stays. That is judged by the Pods that exist, Ready or not,
+//! because a rollout that is stuck must not stop every operation. The alert counts Ready Pods.
+//!
+//! # What must stay true
+//!
+//! - The rebooted node does not fail for a Pod that is missing. That would roll a good image back.
+//! - A count is dropped once it has been reached. Otherwise, a quota that is lowered months later
+//!   would stop every drain.
+//! - The owner's wish alone is not enough either, because a quota may never have allowed it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api_types::agent::StepResult;
+use futures::{TryStreamExt as _, future};
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::{Event, Node, Pod};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
+use kube::api::ListParams;
+use operator_runtime::api::Result;
+use operator_runtime::text::one_line;
+
+use super::counts::least;
+use super::pods::{is_available, is_finishing, is_steady, may_crash_again, node_of};
+use super::read::{Desired, Scope, desired, is_ignored, visit_all_pods};
+use super::record::{RecordedWorkloads, raise};
+use super::unready::Cause;
+use super::workload::{ReadyCounts, Workload};
+use crate::annotations::claims::claimed_by;
+use crate::annotations::marks;
+use crate::annotations::repair::needs_repair;
+use crate::context::Context;
+use crate::observe::reconcile_context::ReconcileContext;
+use crate::state::entry::StepOutcome;
+use crate::state::observed::name;
+use crate::state::reason::WaitReason;
+use crate::state::text::sentences;
+
+/// Age up to which a Pod counts as new. This is the default of `workloadTimeoutSeconds`.
+const NEW_POD: SignedDuration = SignedDuration::from_mins(10);
+/// The reason of the condition `ReplicaFailure`, and of the Event, for a Pod that was refused.
+const FAILED_CREATE: &str = "FailedCreate";
+/// Maximum size of Kubernetes' message about a refused Pod, in bytes.
+const MAX_REFUSAL_BYTES: usize = 220;
+
+/// The Pods of a workload in the whole cluster.
+#[derive(Debug, Default)]
+struct Replicas {
+    /// The Pods that are Ready, and not just between two crashes.
+    ready: u32,
+    /// The Pods in any state, except those that have ended and are only kept for their logs. A
+    /// StatefulSet does not replace a terminating Pod, and that is no refusal.
+    existing: u32,
+    /// How many of these were not Ready before the drain either, and so replace nothing.
+    already_unready: u32,
+    /// The age of the newest Pod.
+    newest: Option<SignedDuration>,
+    /// `true` if a new Pod is starting without an error.
+    is_starting: bool,
+    /// What the owner asks for. `None` if it was not read, or cannot be.
+    desired: Option<u32>,
+}
+
+impl Replicas {
+    fn add(&mut self, pod: &Pod, host: Option<&Node>, was_unready: bool, now: Timestamp) {
+        if is_finishing(pod) && pod.metadata.deletion_timestamp.is_none() {
+            return;
+        }
+        let age = pod
+            .creation_timestamp()
+            .map(|time| now.duration_since(time.0));
+        self.existing += 1;
+        self.newest = least(self.newest, age);
+        if is_steady(pod, now) && !may_crash_again(pod, host, now) {
+            self.ready += 1;
+        } else if was_unready && !is_available(pod) {
+            self.already_unready += 1;
+        } else if pod.metadata.deletion_timestamp.is_none() && is_new(age) {
+            self.is_starting |= !is_available(pod) && Cause::from_pod(pod).is_normal_start();
+        }
+    }
+
+    /// Returns the number of Pods that are Ready, or may become so.
+    fn usable(&self) -> u32 {
+        self.existing - self.already_unready
+    }
+
+    /// Returns `true` if there are fewer Pods than both `count` and the owner want.
+    fn lacks_pod(&self, count: u32) -> bool {
+        self.usable() < count && self.desired.is_some_and(|desired| self.existing < desired)
+    }
+
+    /// Returns `true` if as many Pods are Ready as `count` or the owner wants. An owner that cannot
+    /// be read is assumed to want the Pods that it has.
+    fn is_whole(&self, count: u32) -> bool {
+        self.ready >= count.min(self.desired.unwrap_or(self.usable()))
+    }
+}
+
+fn is_new(age: Option<SignedDuration>) -> bool {
+    age.is_some_and(|age| age < NEW_POD)
+}
+
+/// A workload that has fewer Pods than before a disruption, and fewer than its owner wants.
+#[derive(Debug)]
+pub(crate) struct Shortfall {
+    workload: Workload,
+    /// The node whose record has the count.
+    node: String,
+    /// `true` if another operation, or another slot of this one, is still working on that node.
+    is_node_in_progress: bool,
+    existing: u32,
+    expected: u32,
+    /// `true` if another Pod is starting, for which an ordered StatefulSet waits.
+    pub is_starting: bool,
+    refusal: Option<String>,
+}
+
+impl Shortfall {
+    /// Returns `true` if Kubernetes has said why it does not create the Pod.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.refusal.is_some()
+    }
+
+    /// Returns the wait of a node whose drain cannot start.
+    fn wait(self) -> StepOutcome {
+        if self.is_node_in_progress || self.is_starting {
+            let message = sentences([
+                format!("Waiting until the Pods from {} are replaced", self.node).as_str(),
+                &self.count(),
+                self.refusal.as_deref().unwrap_or_default(),
+            ]);
+            StepOutcome::Wait(WaitReason::AwaitingReplicas, message)
+        } else {
+            StepOutcome::Wait(WaitReason::ReplicasMissing, self.explain())
+        }
+    }
+
+    /// Returns the cause and the next step, in the format of a [`StepResult`].
+    pub(crate) fn explain(&self) -> String {
+        // Never advise giving up the last replica.
+        let override_it = if self.existing == 1 {
+            ""
+        } else {
+            "To risk more Pods, set workloadTimeoutSeconds: 0 or ignoreWorkloadsIn"
+        };
+        let fix_it = "Fix that, or roll back if a new image is the cause";
+        let next_step = sentences([fix_it, override_it]);
+        StepResult::plain(self.cause())
+            .with_next_step(next_step)
+            .to_string()
+    }
+
+    /// Says which Pods are missing, and why.
+    pub(crate) fn cause(&self) -> String {
+        sentences([self.count().as_str(), &self.why()])
+    }
+
+    fn count(&self) -> String {
+        format!(
+            "{} has {} of {} Pods left",
+            self.workload, self.existing, self.expected
+        )
+    }
+
+    /// Says why the Pods are missing.
+    pub(super) fn why(&self) -> String {
+        let Workload {
+            namespace,
+            kind,
+            name,
+        } = &self.workload;
+        self.refusal.clone().unwrap_or_else(|| {
+            format!(
+                "Kubernetes does not replace the missing Pods, and `kubectl -n {namespace} \
+                 describe {} {name}` may show why.",
+                kind.to_lowercase()
+            )
+        })
+    }
+}
+
+/// Returns the counts that a node's record still expects of the cluster.
+pub(crate) fn expected(node: &Node) -> ReadyCounts {
+    let record = RecordedWorkloads::from_node(node);
+    if claimed_by(node).is_some() {
+        record.assume_short().short
+    } else {
+        record.short
+    }
+}
+
+/// Returns `true` if missing Pods do not hold back the drain of this node. It may be their repair.
+fn is_exempt(pass: &ReconcileContext<'_>, node: &Node) -> bool {
+    pass.node_op.purpose().is_rollback() || needs_repair(&pass.node_op.spec, node)
+}
+
+/// Returns the wait of a node that is about to be claimed, if any workload lacks a Pod. All nodes
+/// of a pass share one count.
+pub(crate) async fn wait_before_drain(
+    pass: &ReconcileContext<'_>,
+    node: &Node,
+) -> Result<Option<StepOutcome>> {
+    if is_exempt(pass, node) {
+        return Ok(None);
+    }
+    let count = || async { Ok(find(pass, node, |_| true).await?.map(Shortfall::wait)) };
+    pass.missing_replicas.get_or_try_init(count).await.cloned()
+}
+
+/// Like [`find`], but returns `None` for a repair or a rollback.
+pub(crate) async fn holding_back(
+    pass: &ReconcileContext<'_>,
+    node: &Node,
+    matters: impl Fn(&Workload) -> bool,
+) -> Result<Option<Shortfall>> {
+    if is_exempt(pass, node) {
+        return Ok(None);
+    }
+    find(pass, node, matters).await
+}
+
+/// Returns a workload that `matters`, and that lacks a Pod according to the record of any node.
+/// `own` replaces its cached Node. Sends no request if no record has such a workload.
+pub(crate) async fn find(
+    pass: &ReconcileContext<'_>,
+    own: &Node,
+    matters: impl Fn(&Workload) -> bool,
+) -> Result<Option<Shortfall>> {
+    let spec = &pass.node_op.spec;
+    if spec.rollout.workload_timeout() == 0 || !(spec.drains() || spec.reboot_on_success) {
+        return Ok(None);
+    }
+    let mut records: Vec<(&Node, ReadyCounts)> = pass
+        .nodes
+        .values()
+        .map(AsRef::as_ref)
+        .filter(|other| name(*other) != name(own))
+        .chain([own])
+        .map(|node| (node, expected(node)))
+        .collect();
+    for (_, counts) in &mut records {
+        counts.retain(|workload, _| matters(workload));
+    }
+    // A node in progress comes first, because its end may bring the Pods back.
+    let is_in_progress = |node: &Node| claimed_by(node).is_some() && name(node) != name(own);
+    records.sort_by_key(|(node, _)| !is_in_progress(node));
+
+    let has_fewer_pods = |replicas: &Replicas, count| replicas.usable() < count;
+    let counted = count(pass.context, &pass.nodes, &records, has_fewer_pods).await?;
+    let lacking = records
+        .iter()
+        .flat_map(|(node, counts)| counts.iter().map(move |count| (*node, count)))
+        .find_map(|(node, (workload, &count))| {
+            let replicas = counted.get(workload)?;
+            replicas.lacks_pod(count).then(|| Shortfall {
+                workload: workload.clone(),
+                node: name(node).to_owned(),
+                is_node_in_progress: is_in_progress(node),
+                existing: replicas.usable(),
+                expected: count.min(replicas.desired.unwrap_or(count)),
+                is_starting: replicas.is_starting,
+                refusal: None,
+            })
+        });
+    let Some(shortfall) = lacking else {
+        return Ok(None);
+    };
+    // With `watchNamespaces`, the controller may not list the Events of other namespaces.
+    let refusal = refusal(pass.context, &shortfall.workload)
+        .await
+        .inspect_err(|error| tracing::debug!(%error, "failed to read why a pod is missing"))
+        .unwrap_or_default()
+        .map(|message| one_line(&message, MAX_REFUSAL_BYTES))
+        .map(|message| sentences([&*format!("Kubernetes refuses new Pods: {message}")]));
+    Ok(Some(Shortfall {
+        refusal,
+        ..shortfall
+    }))
+}
+
+/// Drops the counts of the workloads that are whole again from the records of all released nodes.
+/// Returns the number of workloads that remain short, for each node that has any.
+pub(crate) async fn review(context: &Context) -> Result<BTreeMap<String, usize>> {
+    let nodes = context.nodes();
+    let records: Vec<(&Node, ReadyCounts)> = nodes
+        .values()
+        .map(|node| (node.as_ref(), RecordedWorkloads::from_node(node).short))
+        .filter(|(_, counts)| !counts.is_empty())
+        .collect();
+    let has_fewer_ready = |replicas: &Replicas, count| replicas.ready < count;
+    let counted = count(context, &nodes, &records, has_fewer_ready).await?;
+    let mut remaining = BTreeMap::new();
+    for (node, _) in records {
+        let before = RecordedWorkloads::from_node(node);
+        let after = reviewed(&before, &counted);
+        if !after.short.is_empty() {
+            remaining.insert(node.name_any(), after.short.len());
+        }
+        if after != before && claimed_by(node).is_none() {
+            marks::update_record(context, node, after.to_annotation()).await?;
+        }
+    }
+    Ok(remaining)
+}
+
+/// Returns a record without the counts that have been reached. Pure.
+fn reviewed(
+    record: &RecordedWorkloads,
+    counted: &BTreeMap<Workload, Replicas>,
+) -> RecordedWorkloads {
+    let short: Vec<(&Workload, u32, &Replicas)> = record
+        .short
+        .iter()
+        .filter_map(|(workload, count)| Some((workload, *count, counted.get(workload)?)))
+        .filter(|(_, count, replicas)| !replicas.is_whole(*count))
+        .collect();
+    RecordedWorkloads {
+        short: short
+            .iter()
+            .map(|&(workload, count, _)| (workload.clone(), count))
+            .collect(),
+        unreplaced: short
+            .iter()
+            .filter(|(workload, count, replicas)| {
+                replicas.lacks_pod(*count)
+                    || (record.unreplaced.contains(*workload) && is_new(replicas.newest))
+            })
+            .map(|&(workload, ..)| workload.clone())
+            .collect(),
+        ..record.clone()
+    }
+}
+
+/// Counts the Pods of the workloads in `records` that are not ignored, with one list for each
+/// namespace. Reads an owner only if `needs_owner` says so for the workload's highest count.
+async fn count(
+    context: &Context,
+    nodes: &BTreeMap<String, Arc<Node>>,
+    records: &[(&Node, ReadyCounts)],
+    needs_owner: impl Fn(&Replicas, u32) -> bool,
+) -> Result<BTreeMap<Workload, Replicas>> {
+    let now = context.requests.now();
+    let mut all = RecordedWorkloads::default();
+    for (node, counts) in records.iter().filter(|(_, counts)| !counts.is_empty()) {
+        raise(&mut all.ready, counts.clone());
+        all.unready
+            .extend(RecordedWorkloads::from_node(node).unready);
+    }
+    let mut counted: BTreeMap<Workload, Replicas> = all
+        .ready
+        .keys()
+        .filter(|workload| !is_ignored(context, workload))
+        .map(|workload| (workload.clone(), Replicas::default()))
+        .collect();
+    let namespaces: BTreeSet<String> = counted
+        .keys()
+        .map(|workload| workload.namespace.clone())
+        .collect();
+    for namespace in &namespaces {
+        let add = |workload: Workload, pod: &Pod| {
+            if let Some(replicas) = counted.get_mut(&workload) {
+                let host = node_of(pod).and_then(|host| nodes.get(host));
+                replicas.add(pod, host.map(AsRef::as_ref), all.was_unready(pod), now);
+            }
+        };
+        visit_all_pods(context, Scope::Namespace(namespace), add).await?;
+    }
+    for (workload, &count) in &all.ready {
+        if let Some(replicas) = counted.get_mut(workload)
+            && needs_owner(replicas, count)
+        {
+            replicas.desired = match desired(context, workload).await? {
+                Desired::Nothing => Some(0),
+                Desired::Pods(desired, _) => Some(desired),
+                Desired::Unknown => None,
+            };
+        }
+    }
+    Ok(counted)
+}
+
+/// Returns the error that the workload's controller has got for a new Pod. A Deployment has it in a
+/// condition, and a StatefulSet only in an Event.
+async fn refusal(context: &Context, workload: &Workload) -> Result<Option<String>> {
+    let Workload {
+        namespace,
+        kind,
+        name,
+    } = workload;
+    let requests = &context.requests;
+    if kind == "Deployment" {
+        let deployment = requests.get_in::<Deployment>(namespace, name).await?;
+        return Ok(deployment
+            .and_then(|deployment| deployment.status?.conditions)
+            .into_iter()
+            .flatten()
+            .find(|condition| condition.reason.as_deref() == Some(FAILED_CREATE))
+            .and_then(|condition| condition.message));
+    }
+    let params = ListParams::default().fields(&format!(
+        "involvedObject.kind={kind},involvedObject.name={name},reason={FAILED_CREATE}"
+    ));
+    let last = requests
+        .stream_in(namespace, &params)
+        .try_fold(None, |last, event: Event| {
+            future::ok(last.max(Some((event.last_timestamp, event.message))))
+        });
+    let action = format!("list events in namespace {namespace}");
+    let last = requests.read(&action, last).await?;
+    Ok(last.and_then(|(_, message)| message))
+}
