@@ -52,3 +52,15 @@ groups:
         The command of the NodeOp {{ $labels.resource_namespace }}/{{ $labels.name }} has not finished on
         {{ $labels.node }} in {{ or $labels.cluster "the cluster" }}. Upgrades and reboots of this node wait for it.
       runbook_url: docs/troubleshooting.md#kairoscommandoverdue
+  # The series outlives the operation, so this also covers the last node of an upgrade that has completed.
+  - alert: KairosWorkloadShort
+    expr: max by (cluster, node) (last_over_time(kairos_nodeop_short_workloads[5m]))
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: An operation has left an application with fewer Pods
+      description: >-
+        An application of {{ or $labels.cluster "the cluster" }} has had fewer Ready Pods since an operation disrupted
+        {{ $labels.node }}. The status of that operation names it, and quotes Kubernetes if it refuses new Pods.
+      runbook_url: docs/troubleshooting.md#kairosworkloadshort

@@ -93,3 +93,26 @@ tests:
   - {eval_time: 143m, alertname: KairosCommandOverdue, exp_alerts: *command-overdue}
   - {eval_time: 3h, alertname: KairosCommandOverdue, exp_alerts: *command-overdue}
   - {eval_time: 190m, alertname: KairosCommandOverdue}
+- name: a workload stays short across a restart, and the replacements of another node only start slowly
+  interval: 1m
+  input_series:
+  - series: 'kairos_nodeop_short_workloads{cluster="site",node="worker-1",instance="old"}'
+    values: '1x20 stale'
+  - series: 'kairos_nodeop_short_workloads{cluster="site",node="worker-1",instance="new"}'
+    values: '_x23 1x30 stale'
+  - series: 'kairos_nodeop_short_workloads{cluster="site",node="worker-2",instance="old"}'
+    values: '2x8 stale'
+  alert_rule_test:
+  - {eval_time: 14m, alertname: KairosWorkloadShort}
+  - eval_time: 16m
+    alertname: KairosWorkloadShort
+    exp_alerts: &workload-short
+    - exp_labels: {severity: warning, cluster: site, node: worker-1}
+      exp_annotations:
+        summary: An operation has left an application with fewer Pods
+        description: >-
+          An application of site has had fewer Ready Pods since an operation disrupted worker-1. The status of that
+          operation names it, and quotes Kubernetes if it refuses new Pods.
+        runbook_url: docs/troubleshooting.md#kairosworkloadshort
+  - {eval_time: 22m, alertname: KairosWorkloadShort, exp_alerts: *workload-short}
+  - {eval_time: 60m, alertname: KairosWorkloadShort}
