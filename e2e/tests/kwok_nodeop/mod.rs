@@ -6,6 +6,7 @@ mod bad_image;
 mod commands;
 mod control_plane;
 mod gitops;
+mod losses;
 mod nodes;
 mod plugin;
 mod rollout;
@@ -35,6 +36,11 @@ async fn cluster() -> &'static Arc<Cluster> {
 
 /// Starts a cluster on which both controllers run.
 async fn start_cluster() -> Arc<Cluster> {
+    start_controllers().await.0
+}
+
+/// Like [`start_cluster`], and also returns the nodeop-controller.
+async fn start_controllers() -> (Arc<Cluster>, Controller) {
     let cluster = Cluster::builder()
         .control_plane(ControlPlane::Full)
         .simulated_nodes(0)
@@ -50,18 +56,17 @@ async fn start_cluster() -> Arc<Cluster> {
         .await
         .unwrap();
     let [nodeop, upgrade] = names.map(|name| Controller::new(&cluster, name, None));
-    nodeop
+    let nodeop = nodeop
         .await
         .unwrap()
         .argument(&format!("--agent-image={AGENT_IMAGE}"))
-        .argument("--pod-start-seconds=10")
-        .start(&cluster)
-        .unwrap();
+        .argument("--pod-start-seconds=10");
+    nodeop.start(&cluster).unwrap();
     upgrade
         .await
         .unwrap()
         .argument(&format!("--agent-image={AGENT_IMAGE}"))
         .start(&cluster)
         .unwrap();
-    Arc::new(cluster)
+    (Arc::new(cluster), nodeop)
 }

@@ -4,7 +4,7 @@
 mod answers;
 mod dashboards;
 mod fleet;
-mod http;
+pub(crate) mod http;
 mod listed;
 mod prometheus;
 mod recipes;
