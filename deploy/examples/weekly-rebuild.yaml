@@ -25,6 +25,7 @@ spec:
         containers:
         - name: test
           image: registry.example.com/kairos/ubuntu:stable  # the operator replaces the tag with the digest
+          imagePullPolicy: Always                           # never test a copy that the node has kept
           terminationMessagePolicy: FallbackToLogsOnError   # shows the output of a failed test in the status
           command:
           - sh

@@ -1,8 +1,11 @@
 //! The parts of an image reference. Pure.
 
+/// The host names of Docker Hub.
+const DOCKER_HUB: [&str; 3] = ["docker.io", "index.docker.io", "registry-1.docker.io"];
+
 /// An image reference, `REPOSITORY[:TAG][@DIGEST]`, as it is written.
 ///
-/// Nothing is normalized: `busybox` gets neither `docker.io/library/` nor `:latest`, because
+/// No part is normalized: `busybox` gets neither `docker.io/library/` nor `:latest`, because
 /// statuses and messages repeat the user's spelling and are compared with it. Nothing is validated
 /// either, so the type also reads the `imageID` that a container runtime reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +53,28 @@ impl<'a> ImageReference<'a> {
     /// Returns the repository with its tag, if there is one.
     pub fn without_digest(self) -> &'a str {
         self.without_digest
+    }
+
+    /// Returns `true` if both references name the same repository, however they spell it. For
+    /// example, `busybox` is the same as `index.docker.io/library/busybox`.
+    pub fn has_same_repository(self, other: ImageReference<'_>) -> bool {
+        self.normalized_repository() == other.normalized_repository()
+    }
+
+    fn normalized_repository(self) -> String {
+        let repository = self.repository();
+        let (host, path) = match self.registry().and(repository.split_once('/')) {
+            Some((host, path)) => (host.to_ascii_lowercase(), path),
+            None => ("docker.io".to_owned(), repository),
+        };
+        let host = host.strip_suffix(":443").unwrap_or(&host);
+        if !DOCKER_HUB.contains(&host) {
+            format!("{host}/{path}")
+        } else if path.contains('/') {
+            format!("docker.io/{path}")
+        } else {
+            format!("docker.io/library/{path}")
+        }
     }
 }
 
@@ -102,6 +127,23 @@ mod tests {
             ("[::1]:5000/os", Some("[::1]:5000")),
         ] {
             assert_eq!(ImageReference::new(text).registry(), registry, "{text}");
+        }
+    }
+
+    #[test]
+    fn repositories_are_compared_in_any_spelling() {
+        for (first, second, is_same) in [
+            ("busybox:1.37", "docker.io/library/busybox", true),
+            ("library/busybox", "index.docker.io/busybox@sha256:a", true),
+            ("me/os", "registry-1.docker.io/me/os", true),
+            ("Quay.io:443/kairos/os", "quay.io/kairos/os:v1", true),
+            ("me/os", "os", false),
+            ("me/os", "quay.io/me/os", false),
+            ("r.io/os", "r.io/library/os", false),
+            ("r.io:5000/os", "r.io/os:5000", false),
+        ] {
+            let found = ImageReference::new(first).has_same_repository(ImageReference::new(second));
+            assert_eq!(found, is_same, "{first} {second}");
         }
     }
 

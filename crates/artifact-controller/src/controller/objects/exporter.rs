@@ -1,6 +1,7 @@
 //! Builds the Jobs that export the built files. They come from the spec, and get the volume with
 //! the files.
 
+use api_types::ImageReference;
 use api_types::names::{ANNOTATION_EXPORT_HASH, ANNOTATION_EXPORT_INDEX, ENV_PUSHED_IMAGE};
 use api_types::osartifact::{ExporterStatus, OSArtifact};
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
@@ -51,7 +52,7 @@ pub(crate) fn exporter_job(
     mount(pod, artifact.read_only_files_volume());
     let status = artifact.status.as_ref();
     if let Some(image) = status.and_then(|status| status.image.as_ref()) {
-        set_pushed_image(pod, image, pushed_tag(artifact).as_deref());
+        set_pushed_image(pod, image, pushed_tag(artifact));
     }
     schedule(pod, artifact, settings);
     let index = usize::try_from(run.index).unwrap_or_default();
@@ -102,13 +103,9 @@ fn schedule(pod: &mut PodSpec, artifact: &OSArtifact, settings: &Settings) {
     pod.affinity.get_or_insert_default().node_affinity = Some(nodes);
 }
 
-/// Returns the name under which the build pushes its image.
-fn pushed_tag(artifact: &OSArtifact) -> Option<String> {
-    let name = artifact.spec.image.as_ref()?.build_image.as_ref()?;
-    Some(format!(
-        "{}/{}:{}",
-        name.registry, name.repository, name.tag
-    ))
+/// Returns the tag under which the build pushes its image.
+fn pushed_tag(artifact: &OSArtifact) -> Option<&str> {
+    Some(&artifact.spec.image.as_ref()?.build_image.as_ref()?.tag)
 }
 
 /// Adds the variable with the pushed image to each container. It comes first, so that the
@@ -130,10 +127,24 @@ fn set_pushed_image(pod: &mut PodSpec, image: &str, tag: Option<&str>) {
     {
         let variables = container.env.get_or_insert_default();
         variables.insert(0, variable.clone());
-        if tag.is_some() && container.image.as_deref() == tag {
-            container.image = Some(image.to_owned());
+        if let (Some(own), Some(tag)) = (&mut container.image, tag)
+            && let Some(pinned) = with_pushed_digest(own, image, tag)
+        {
+            *own = pinned;
         }
     }
+}
+
+/// Returns a container's image with the digest of `pushed`, if the image names the pushed `tag`.
+/// The repository keeps its spelling, by which the node selects its mirrors and credentials.
+fn with_pushed_digest(image: &str, pushed: &str, tag: &str) -> Option<String> {
+    let image = ImageReference::new(image);
+    let pushed = ImageReference::new(pushed);
+    let digest = pushed.digest()?;
+    let names_pushed_tag = image.has_same_repository(pushed)
+        && image.tag().unwrap_or("latest") == tag
+        && image.digest().is_none();
+    names_pushed_tag.then(|| format!("{}@{digest}", image.repository()))
 }
 
 /// Adds the volume with the files, read-only in each container. It replaces a volume of the same

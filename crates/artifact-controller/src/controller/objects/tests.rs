@@ -484,6 +484,55 @@ fn exporter_tests_pushed_digest() {
 }
 
 #[test]
+fn exporter_may_spell_pushed_tag_differently() {
+    for (registry, repository, tag, image, pinned) in [
+        (
+            "docker.io",
+            "me/os",
+            "stable",
+            "me/os:stable",
+            Some("me/os"),
+        ),
+        ("index.docker.io", "me/os", "latest", "me/os", Some("me/os")),
+        ("docker.io", "library/os", "v1", "os:v1", Some("os")),
+        (
+            "r.io:5000",
+            "os",
+            "latest",
+            "r.io:5000/os",
+            Some("r.io:5000/os"),
+        ),
+        ("r.io:5000", "os", "v1", "r.io/os:v1", None),
+        ("r.io", "os", "stable", "r.io/os", None),
+        ("r.io", "os", "v1", "os:v1", None),
+        ("r.io", "os", "v1", "r.io/os:v1@sha256:02", None),
+    ] {
+        let name = json!({"registry": registry, "repository": repository, "tag": tag});
+        let containers = json!([{"name": "test", "image": image}]);
+        let pod = json!({"initContainers": containers, "containers": containers});
+        let spec = json!({
+            "image": {"ref": "base", "push": true, "buildImage": name},
+            "exporters": [{"template": {"spec": pod}}],
+        });
+        let mut artifact = artifact("my", &spec.to_string());
+        artifact.status = Some(yaml(&format!("image: {registry}/{repository}@sha256:01")));
+        let pod = json!(job(artifact, &settings()))["spec"]["template"]["spec"].take();
+        let expected = pinned.map_or(image.to_owned(), |name| format!("{name}@sha256:01"));
+        assert_eq!(pod["initContainers"][0]["image"], expected);
+        assert_eq!(pod["containers"][0]["image"], expected);
+    }
+}
+
+/// The operator cannot know that two names mean one registry, such as an address and a host name.
+#[test]
+fn weekly_example_never_tests_cached_image() {
+    let example = include_str!("../../../../../deploy/examples/weekly-rebuild.yaml");
+    let artifact: serde_json::Value = yaml(example.split("\n---\n").next().unwrap());
+    let pod = &artifact["spec"]["exporters"][0]["template"]["spec"];
+    assert_eq!(pod["containers"][0]["imagePullPolicy"], "Always");
+}
+
+#[test]
 fn storage_request_matches_guide() {
     let guide = include_str!("../../../../../docs/reference/osartifact.md");
     for (spec, row) in [
