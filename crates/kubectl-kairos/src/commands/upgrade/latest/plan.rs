@@ -262,9 +262,10 @@ impl Offer {
         image: &str,
     ) -> anyhow::Result<Self> {
         let built = ImageReference::new(image);
-        let repository = ImageReference::new(upgrade.image()).repository();
+        let followed = ImageReference::new(upgrade.image());
+        let repository = followed.repository();
         ensure!(
-            built.repository() == repository,
+            built.has_same_repository(followed),
             "{upgrade} follows {repository}, but the build has pushed {image}. Nothing was \
              changed. Upgrade to the build once by hand, without --latest."
         );

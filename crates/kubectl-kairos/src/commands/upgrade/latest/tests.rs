@@ -468,6 +468,13 @@ async fn build_follows_same_rules_without_registry() {
         ("Failed", old, failed, "fail", "has failed"),
         ("Failed", old, &rolled_back, "set", "sha256:built"),
         ("Completed", "other:stable", "{}", "fail", "once by hand"),
+        (
+            "Completed",
+            "docker.io/library/os:stable",
+            "{}",
+            "set",
+            "sha256:built",
+        ),
     ] {
         check(
             &world.outcome(&upgrade(phase, image, status)).await,
