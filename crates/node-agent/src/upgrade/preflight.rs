@@ -93,8 +93,11 @@ fn skip_result(target: &Target<'_>) -> anyhow::Result<Option<StepResult>> {
     }
     if target.is_up_to_date()? {
         let caveat = match (target.image_digest, &target.node_digest) {
-            (Some(_), None) => " Its digest is unknown, so only the versions were compared.",
-            _ => "",
+            (Some(digest), None) => format!(
+                " Its digest is unknown, so only the versions were compared. To install the image \
+                 anyway, append @{digest} to spec.image."
+            ),
+            _ => String::new(),
         };
         let text = format!("The node already runs {running}.{caveat}");
         return Ok(Some(result(UpgradeCode::UpToDate, &text)));

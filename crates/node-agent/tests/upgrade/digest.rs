@@ -20,7 +20,7 @@ fn same_version(node_digest: Option<&str>) -> TestNode {
 #[test]
 fn skip_and_verify_compare_digests() {
     let unknown = "The node already runs v2. Its digest is unknown, so only the versions were \
-        compared.";
+        compared. To install the image anyway, append @sha256:new to spec.image.";
     let same = "The node already runs v2.";
     for (node_digest, request, skip) in [
         (Some("sha256:new"), "active", Some(same)),
