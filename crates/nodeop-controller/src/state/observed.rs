@@ -20,7 +20,7 @@ use operator_runtime::text::identifier;
 
 use crate::state::image::Pull;
 
-/// Condition by which k3s says whether a control-plane node is a voting etcd member.
+/// Condition by which k3s says whether a control-plane node is a healthy, voting etcd member.
 const ETCD_IS_VOTER: &str = "EtcdIsVoter";
 /// Reasons of containers whose image cannot be pulled. Source: `pkg/kubelet/images/types.go` in
 /// Kubernetes.
@@ -119,12 +119,17 @@ pub(crate) fn readiness(node: &Node) -> Result<(), String> {
     if ready.status == "True" {
         return Ok(());
     }
-    let message = ready.message.as_deref().filter(|text| !text.is_empty());
+    Err(quote(ready).to_owned())
+}
+
+/// Returns the message of a condition, or else its reason.
+fn quote(condition: &NodeCondition) -> &str {
+    let message = condition.message.as_deref().filter(|text| !text.is_empty());
     let cause = message
-        .or(ready.reason.as_deref())
+        .or(condition.reason.as_deref())
         .unwrap_or("no reason given");
-    // Kubernetes ends this message with a full stop, and ours continue after it.
-    Err(cause.trim_end_matches('.').to_owned())
+    // Kubernetes ends its messages with a full stop, and ours continue after them.
+    cause.trim_end_matches(['.', ' '])
 }
 
 /// Returns when the node's Ready condition last changed, or `None` if that is unknown.
@@ -139,13 +144,15 @@ pub(crate) fn has_disk_pressure(node: &Node) -> bool {
 }
 
 /// Returns an error with the cause if the control plane cannot count on the node: it is not Ready,
-/// or its etcd has no vote.
+/// or its etcd member is unhealthy or has no vote.
 pub(crate) fn serves_control_plane(node: &Node) -> Result<(), String> {
     readiness(node)?;
     match condition(node, ETCD_IS_VOTER) {
-        Some(voter) if voter.status != "True" => {
-            Err("its etcd has no vote yet (EtcdIsVoter)".to_owned())
-        }
+        Some(voter) if voter.status != "True" => Err(format!(
+            "its kubelet is up, but its condition {ETCD_IS_VOTER} is {}: {}",
+            voter.status,
+            quote(voter)
+        )),
         _ => Ok(()),
     }
 }
@@ -683,13 +690,34 @@ mod tests {
         assert!(
             server("True", Some("False"))
                 .unwrap_err()
-                .contains("no vote")
+                .contains("EtcdIsVoter is False")
         );
         assert_eq!(
             server("Unknown", Some("True")),
             Err("It stopped".to_owned())
         );
         assert!(serves_control_plane(&Node::default()).is_err());
+    }
+
+    /// k3s writes these conditions in `pkg/etcd/etcd.go`.
+    #[test]
+    fn etcd_condition_is_quoted() {
+        for (reason, message) in [
+            (
+                "Unhealthy",
+                "etcd member has status errors: memberID:7 alarm:NOSPACE ",
+            ),
+            ("NotAMember", "Node is not a member of the etcd cluster"),
+        ] {
+            let conditions = json!([
+                {"type": "Ready", "status": "True"},
+                {"type": "EtcdIsVoter", "status": "False", "reason": reason, "message": message},
+            ]);
+            let node = as_read(&json!({"status": {"conditions": conditions}}));
+            let cause = serves_control_plane(&node).unwrap_err();
+            let quote = format!("EtcdIsVoter is False: {}", message.trim_end());
+            assert!(cause.ends_with(&quote), "{cause}");
+        }
     }
 
     #[test]

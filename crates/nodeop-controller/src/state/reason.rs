@@ -8,7 +8,7 @@ use strum::{EnumIter, IntoEnumIterator as _};
 pub(crate) const REPAIR_NODE: &str = "Repair the node, or delete the Node if its machine is gone.";
 /// The next step for another control-plane node that is not Ready.
 pub(crate) const REPAIR_CONTROL_PLANE: &str =
-    "Repair the node that is down, or delete the Node and its etcd member if it is gone.";
+    "Repair the unhealthy node. Delete its Node and etcd member only if its machine is gone.";
 
 /// Why a step cannot proceed. Each has a timeout in `timeouts`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumIter)]
