@@ -58,7 +58,7 @@ pub use image_reference::ImageReference;
 pub use nodeop::{NodeOp, NodeOpSpec, NodeOpStatus};
 pub use nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeSpec, NodeOpUpgradeStatus};
 pub use osartifact::{OSArtifact, OSArtifactSpec, OSArtifactStatus};
-pub use purpose::Purpose;
+pub use purpose::{IMAGE_CHECK_COMMAND, Purpose};
 pub use resources::PodResources;
 
 /// The version that all binaries report: the tag of their images, or else the version of the

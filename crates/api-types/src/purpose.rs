@@ -4,14 +4,20 @@ use crate::nodeop::NodeOp;
 use crate::nodeopupgrade::upgrade_name;
 use crate::rollback::is_rollback_command;
 
+/// The command of the plugin's check of an image. It never runs, because the preflight of that
+/// NodeOp skips every node.
+pub const IMAGE_CHECK_COMMAND: [&str; 2] = ["true", "image-check"];
+
 /// What a NodeOp is for. The API has no such field, because the Go operator's NodeOps lack it.
 ///
 /// The purpose does not prove that an upgrade owns the NodeOp. After a restore from a backup, the
 /// NodeOp may have only the upgrade's label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// A user's command. The plugin's check of an image is one too, and gets no special treatment.
+    /// A user's command.
     Command,
+    /// The plugin runs the preflight of an upgrade for its preview.
+    ImageCheck,
     /// An upgrade installs its image, and reboots into it.
     Install,
     /// An upgrade writes the recovery system, which needs no reboot.
@@ -28,6 +34,7 @@ impl NodeOp {
         let rolls_back = is_rollback_command(&self.spec.command);
         match upgrade_name(self) {
             None if rolls_back => Purpose::Rollback,
+            None if self.spec.command == IMAGE_CHECK_COMMAND => Purpose::ImageCheck,
             None => Purpose::Command,
             Some(_) if rolls_back => Purpose::AutomaticRollback,
             Some(_) if self.spec.reboot_on_success => Purpose::Install,
@@ -41,7 +48,7 @@ impl Purpose {
     pub fn is_part_of_upgrade(self) -> bool {
         match self {
             Self::Install | Self::Recovery | Self::AutomaticRollback => true,
-            Self::Command | Self::Rollback => false,
+            Self::Command | Self::ImageCheck | Self::Rollback => false,
         }
     }
 
@@ -49,7 +56,7 @@ impl Purpose {
     pub fn is_rollback(self) -> bool {
         match self {
             Self::Rollback | Self::AutomaticRollback => true,
-            Self::Command | Self::Install | Self::Recovery => false,
+            Self::Command | Self::ImageCheck | Self::Install | Self::Recovery => false,
         }
     }
 }

@@ -321,9 +321,11 @@ fn command_namespaces(purpose: Purpose) -> PodSpec {
             dns_policy: Some("ClusterFirstWithHostNet".to_owned()),
             ..PodSpec::default()
         },
-        Purpose::Install | Purpose::Recovery | Purpose::Rollback | Purpose::AutomaticRollback => {
-            PodSpec::default()
-        }
+        Purpose::ImageCheck
+        | Purpose::Install
+        | Purpose::Recovery
+        | Purpose::Rollback
+        | Purpose::AutomaticRollback => PodSpec::default(),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Shows what an operation would do. Pure.
 
+use api_types::IMAGE_CHECK_COMMAND;
 use api_types::names::{ENV_API_SERVER_VERSIONS, ENV_NODE_IS_DRAINED, ENV_NODE_ROLE};
 use api_types::nodeop::{Advanced, NodeOp, NodeOpSpec, NodeReason, PreflightCommand};
 use api_types::rollout::{Preview, PreviewBlocker, PreviewGroup};
@@ -116,7 +117,7 @@ pub(crate) fn preflight(
         image_pull_secrets: planned.spec.image_pull_secrets.clone(),
         preflight: Some(PreflightCommand { command, ..check }),
         // Never runs, because the script always gives a reason to skip the node.
-        command: vec!["true".to_owned()],
+        command: IMAGE_CHECK_COMMAND.map(str::to_owned).into(),
         pod_resources: planned.spec.pod_resources.clone(),
         ..NodeOpSpec::default()
     };
@@ -261,7 +262,9 @@ mod tests {
         let (mut manifest, seconds) = found.unwrap();
         let spec: NodeOpSpec = serde_json::from_value(manifest["spec"].take()).unwrap();
         assert!(!spec.disrupts());
-        assert_eq!(spec.command, ["true"]);
+        assert_eq!(spec.command[0], "true");
+        let purpose = NodeOp::new("preview", spec.clone()).purpose();
+        assert_eq!(purpose, api_types::Purpose::ImageCheck);
         assert_eq!(spec.image.as_deref(), Some("kairos:v2"));
         assert_eq!(spec.include_nodes, ["control-1", "worker-1"]);
         let check = spec.preflight.unwrap();

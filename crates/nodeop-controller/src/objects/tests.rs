@@ -73,6 +73,15 @@ fn only_user_command_shares_host_namespaces() {
     }
 }
 
+/// The Job never runs, but a policy sees its Pod in the dry run.
+#[test]
+fn image_check_asks_for_no_host_namespaces() {
+    let node_op = node_op(&json!({"command": ["true", "image-check"]}));
+    let job = job(&node_op, "a", NodeRole::Worker, &flags(), None);
+    let pod = dry_run_pod(job).spec.unwrap();
+    assert_eq!((pod.host_pid, pod.host_network), (None, None));
+}
+
 #[test]
 fn preflight_pod_pulls_images_before_check() {
     let version = |name: &str, version: &str| {
