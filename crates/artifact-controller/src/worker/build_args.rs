@@ -7,6 +7,8 @@ use crate::plan::{Form, Plan, Source, generated};
 
 /// Maximum number of names to collect, which is more than a message can show.
 const MAX_NAMES: usize = 100;
+/// The arguments that buildah sets itself, after the prefix `BUILD` or `TARGET`.
+const PLATFORM_ARGS: [&str; 4] = ["PLATFORM", "OS", "ARCH", "VARIANT"];
 
 /// The build arguments of which buildah has warned. It reports them only in its log.
 #[derive(Debug, Default)]
@@ -36,12 +38,7 @@ impl Reported {
     /// Returns the warnings as lines of a termination message.
     pub(super) fn warnings(mut self, plan: &Plan) -> String {
         self.missing.retain(|name| !is_option(plan, name));
-        let remedy = match plan.form {
-            Form::Nested => "Set them in image.ociSpec.buildArgs.",
-            Form::Legacy => "Give them default values in the Dockerfile.",
-        };
-        let missing = list_names(&self.missing)
-            .map(|names| format!("These ARGs of the Dockerfile have no value: {names}. {remedy}"));
+        let missing = missing_args_warning(plan, &self.missing);
         let unused = list_names(&self.unused).map(|names| {
             format!("The Dockerfile has no ARG for these buildArgs: {names}. Check their spelling.")
         });
@@ -51,6 +48,43 @@ impl Reported {
             .map(|warning| suspicious(warning))
             .collect()
     }
+}
+
+fn missing_args_warning(plan: &Plan, missing: &BTreeSet<String>) -> Option<String> {
+    let remedy = match plan.form {
+        Form::Nested => "Set them in image.ociSpec.buildArgs.",
+        Form::Legacy => "Give them default values in the Dockerfile.",
+    };
+    list_names(missing)
+        .map(|names| format!("These ARGs of the Dockerfile have no value: {names}. {remedy}"))
+}
+
+/// Returns a warning if an `ARG` before the first `FROM` has no value. buildah does not warn of
+/// these, and fails with "invalid reference format" if a `FROM` needs one.
+pub(super) fn global_args_warning(plan: &Plan, dockerfile: &str) -> Option<String> {
+    let dockerfile = dockerfile.replace("\\\n", " ");
+    let missing = dockerfile
+        .lines()
+        .filter_map(|line| line.trim_start().split_once([' ', '\t']))
+        .take_while(|(instruction, _)| !instruction.eq_ignore_ascii_case("FROM"))
+        .filter(|(instruction, _)| instruction.eq_ignore_ascii_case("ARG"))
+        // The words after a `=` may be part of a quoted value, which may come from a Secret.
+        .flat_map(|(_, names)| {
+            names
+                .split_whitespace()
+                .take_while(|name| !name.contains('='))
+        })
+        .filter(|name| !is_predefined(name) && plan.build_args().all(|(given, _)| given != name))
+        .map(str::to_owned)
+        .collect();
+    missing_args_warning(plan, &missing)
+}
+
+/// Returns `true` for the arguments that describe a platform or a proxy, which need no value.
+fn is_predefined(name: &str) -> bool {
+    let platform = name.strip_prefix("BUILD").or(name.strip_prefix("TARGET"));
+    platform.is_some_and(|part| PLATFORM_ARGS.contains(&part))
+        || name.to_ascii_uppercase().ends_with("_PROXY")
 }
 
 /// Returns a warning if build arguments are named like fields of `buildOptions`. Kairos' own

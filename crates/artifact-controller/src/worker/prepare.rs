@@ -92,8 +92,8 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
 
 /// Writes the user's Dockerfile and the one that converts its image, and a hash of both. The
 /// previous build's image is reused if its hash and its base images are the same. Returns the
-/// template's warning.
-fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<Option<String>> {
+/// warnings about the user's Dockerfile.
+fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<Vec<String>> {
     let rendered = plan.dockerfile.as_ref().map(|_| render(layout, plan));
     let (rendered, secrets) = rendered.transpose()?.unzip();
     let (rendered, warning) = rendered
@@ -133,11 +133,13 @@ fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<Option<String>> {
     ];
     write(&layout.path(paths::IMAGE_SOURCES), short_hash(&sources))?;
     write(&layout.path(paths::CONVERT_DOCKERFILE), &convert)?;
-    write(
-        &layout.path(paths::DOCKERFILE),
-        rendered.unwrap_or_default(),
-    )?;
-    Ok(warning.flatten())
+    let rendered = rendered.unwrap_or_default();
+    write(&layout.path(paths::DOCKERFILE), &rendered)?;
+    let mut warnings = Vec::from_iter(warning.flatten());
+    if plan.source == Source::Dockerfile {
+        warnings.extend(build_args::global_args_warning(plan, &rendered));
+    }
+    Ok(warnings)
 }
 
 /// The user's Dockerfile as buildah gets it.

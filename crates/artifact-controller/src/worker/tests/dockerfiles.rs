@@ -43,6 +43,35 @@ fn empty_from_is_reported() {
     }
 }
 
+/// buildah warns only of the arguments within a stage.
+#[test]
+fn global_arg_without_value_warns() {
+    for (dockerfile, missing) in [
+        ("ARG TAG\nFROM ubuntu:${TAG}", Some("TAG")),
+        (
+            "# Base\narg OS \\\n  TAG\nFROM $OS:$TAG\nARG OWN",
+            Some("OS, TAG"),
+        ),
+        (
+            "ARG GIVEN\nARG TAG=24.04\nARG SUFFIX=\nFROM $GIVEN:$TAG$SUFFIX",
+            None,
+        ),
+        ("ARG TITLE=\"My OS\"\nFROM a", None),
+        ("ARG TARGETARCH\nARG http_proxy\nFROM a:$TARGETARCH", None),
+    ] {
+        let sandbox = Sandbox::new(&[("/kairos/dockerfile/Dockerfile", dockerfile)]);
+        let plan = plan("image: {ociSpec: {ref: {name: d}, buildArgs: {GIVEN: a}}}");
+        let expected = missing.map(|names| {
+            format!(
+                "SuspiciousInput: These ARGs of the Dockerfile have no value: {names}. Set them \
+                 in image.ociSpec.buildArgs.\n"
+            )
+        });
+        let message = prepare(&sandbox.layout, &plan).unwrap();
+        assert_eq!(message, expected.unwrap_or_default(), "{dockerfile}");
+    }
+}
+
 #[test]
 fn template_error_hides_secret_values() {
     let sandbox = Sandbox::new(&[
