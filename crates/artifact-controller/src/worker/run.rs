@@ -23,10 +23,12 @@ use super::root::{Root, is_kairos};
 use super::storage::with_usable_driver;
 use super::{bootable, build_args, bundles, overlay, reuse, trusted_boot};
 use crate::plan::tools::buildah::{DEFAULT_LIMIT, FILE_LIMIT, PROCESS_LIMIT};
-use crate::plan::{Plan, paths};
+use crate::plan::{Form, Plan, paths};
 
 /// Separates one command from the next. No argument can equal it, because no value starts with `-`.
 pub(crate) const THEN: &str = "--then";
+/// The error of Go's HTTP client, and so of all tools, for a registry without TLS.
+const NO_TLS: &str = "server gave HTTP response to HTTPS client";
 /// Number of loop device files to create, which is more than a node uses at once.
 const MAX_LOOP_DEVICES: u32 = 256;
 /// The major device number of loop devices.
@@ -202,7 +204,12 @@ impl Run {
             // A missing build argument is often the cause, so keep the warnings. They go first,
             // because the controller takes the last line as the error.
             if let Some(failure) = error.downcast_mut::<ToolError>() {
-                failure.message.insert_str(0, &warnings);
+                let next_step = self.tls_next_step(plan, &failure.message);
+                failure.message = format!(
+                    "{warnings}{}{}",
+                    failure.message,
+                    next_step.unwrap_or_default()
+                );
             }
             return Err(error);
         }
@@ -210,6 +217,22 @@ impl Run {
             reuse::record_origin(layout, plan, &warnings, redactor, log)?;
         }
         Ok(warnings)
+    }
+
+    /// Returns the sentence to append to a tool's error about a registry without TLS.
+    fn tls_next_step(&self, plan: &Plan, error: &str) -> Option<String> {
+        // Only the last step pushes.
+        let field = match plan.form {
+            Form::Nested if self.is_last() => "image.pushInsecureRegistry or ",
+            Form::Nested => "image.pullInsecureRegistry or ",
+            Form::Legacy => "",
+        };
+        error.contains(NO_TLS).then(|| {
+            format!(
+                ". To use a registry without TLS, set {field}the Helm value \
+                 artifact.allowInsecureRegistries"
+            )
+        })
     }
 
     fn reason_to_skip(&self, layout: &Layout) -> Result<Option<String>> {

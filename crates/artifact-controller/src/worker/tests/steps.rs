@@ -76,6 +76,36 @@ fn legacy_spec_warnings_name_legacy_fields() {
 }
 
 #[test]
+fn registry_without_tls_gets_next_step() {
+    let error = "Error: pinging container registry r.io:5000: Get \"https://r.io:5000/v2/\": http: \
+        server gave HTTP response to HTTPS client";
+    let helm = "the Helm value artifact.allowInsecureRegistries";
+    let pushes = "{image: {ociSpec: {inline: FROM a}, push: true,
+        buildImage: {registry: 'r.io:5000', repository: os, tag: v1}}}";
+    let pull = format!("image.pullInsecureRegistry or {helm}");
+    let push = format!("image.pushInsecureRegistry or {helm}");
+    for (spec, step, setting) in [
+        (pushes, StepName::BuildImage, &*pull),
+        (pushes, StepName::PushImage, &*push),
+        (
+            "{baseImageDockerfile: {name: d}, iso: true}",
+            StepName::BuildImage,
+            helm,
+        ),
+    ] {
+        let files = [
+            ("/kairos/dockerfile/Dockerfile", "FROM a"),
+            ("/output", error),
+        ];
+        let sandbox = Sandbox::new(&files).prepared(spec);
+        assert_eq!(
+            run_step(&sandbox, step, "cat output; false"),
+            format!("{error}. To use a registry without TLS, set {setting}")
+        );
+    }
+}
+
+#[test]
 fn build_arg_named_like_option_warns() {
     let plan = plan(
         "image: {buildOptions: {version: v1, baseImage: a},
