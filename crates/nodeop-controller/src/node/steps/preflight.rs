@@ -16,7 +16,7 @@ use crate::node::control_plane::unconfirmed_role;
 use crate::objects::{agent_image, image_name, image_request, preflight_pod};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, has_preflight, set_warning};
-use crate::state::image::{self, Observation, Request, Verdict};
+use crate::state::image::{self, Observation, Pull, Request, Verdict};
 use crate::state::observed::{
     Progress, annotation, architecture, describe_failure, failed_result, is_control_plane, is_lost,
     progress, pull, readiness,
@@ -79,20 +79,33 @@ pub(super) async fn preflight(
         return Ok(StepOutcome::InProgress);
     }
     if is_lost(&pod) {
-        return pods::replace_pod(pass, &pod).await;
+        return match recorded_pull_error(entry) {
+            Some(outcome) if pod.metadata.deletion_timestamp.is_some() => Ok(outcome),
+            _ => pods::replace_pod(pass, &pod).await,
+        };
     }
     let verdict = judge_image(pass, node, &pod, &mut image.lock());
     match verdict {
         Verdict::Keep => follow_pod(pass, node, entry, &pod).await,
         Verdict::Replace => {
             cleanup::delete_pod(pass.context, &pod).await?;
-            Ok(StepOutcome::InProgress)
+            Ok(match (pull(&pod), recorded_pull_error(entry)) {
+                (Pull::Failing, Some(outcome)) => outcome,
+                _ => StepOutcome::InProgress,
+            })
         }
         Verdict::Mismatch(message) => Ok(StepOutcome::Failed(
             FailureReason::Unresolved(WaitReason::ImagePullFailed),
             message,
         )),
     }
+}
+
+/// Returns the wait for a failed pull, if the entry has one. The status keeps that wait while the
+/// Pod is replaced, because only its message names the image and the cause.
+fn recorded_pull_error(entry: &NodeStatus) -> Option<StepOutcome> {
+    (entry.reason == Some(NodeReason::ImagePullFailed))
+        .then(|| StepOutcome::Wait(WaitReason::ImagePullFailed, cause_of_wait(entry)))
 }
 
 /// Compares the image of a preflight Pod with the operation's image, whose digest the first Pod
@@ -242,6 +255,11 @@ async fn follow_pod(
         {
             let message = cause_of_wait(entry);
             StepOutcome::Wait(WaitReason::PodNotStarting, message)
+        }
+        Progress::Starting(None)
+            if pull(pod) == Pull::Pending && pods::age(pass, pod) < MIN_AGE =>
+        {
+            recorded_pull_error(entry).unwrap_or(StepOutcome::InProgress)
         }
         Progress::Starting(_) => pods::not_started(pass, node, pod).await?,
     })

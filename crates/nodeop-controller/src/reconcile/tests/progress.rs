@@ -285,6 +285,35 @@ async fn registry_outage_fails_only_due_node() {
     assert_eq!(world.entry("b").phase, NodePhase::Preflight);
 }
 
+/// After a minute of errors, a second Pod tries the node's own copy of the image.
+#[tokio::test(start_paused = true)]
+async fn pull_error_outlasts_replaced_pod() {
+    let mut world = World::new(&cordon(), &["a"]);
+    world.reconcile().await.unwrap();
+    set_state(&world, "-preflight", "Pending", &pull_fails());
+    world.reconcile().await.unwrap();
+    let error = message(&world, "a");
+    assert!(error.contains("registry is down"), "{error}");
+    let path = world.paths("-preflight").remove(0);
+    let mut stopped = world.get(&path);
+    world.reconcile_after(60).await;
+    assert_eq!(message(&world, "a"), error);
+
+    // The kubelet reports a deleted Pod as failed before it removes the Pod.
+    stopped["metadata"]["deletionTimestamp"] = json!(world.now());
+    stopped["status"] = json!({"phase": "Failed"});
+    world.put(&path, stopped);
+    world.reconcile().await.unwrap();
+    assert_eq!(message(&world, "a"), error);
+
+    world.remove(&path);
+    world.reconcile().await.unwrap();
+    assert!(world.get(&path)["status"].is_null());
+    assert_eq!(message(&world, "a"), error);
+    world.reconcile_after(15).await;
+    assert_eq!(world.entry("a").reason, None, "the new Pod is pulling");
+}
+
 #[tokio::test(start_paused = true)]
 async fn rejected_verify_pod_does_not_use_up_deadline() {
     let mut world = World::new(&reboot(), &["a"]);
