@@ -533,6 +533,9 @@ spec:
            description: Time at which the upgrade was created, or image or force was last edited. Nodes that have joined since are never downgraded. Of overlapping upgrades, only the one with the latest time includes new nodes.
            format: date-time
            type: string
+          retriesCompleted:
+           description: True if a retry has found the upgrade completed, and not superseded. The preflight then decides again which nodes are done.
+           type: boolean
           retry:
            description: The value of the annotation operator.kairos.io/retry.
            type: string

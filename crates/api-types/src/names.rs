@@ -95,7 +95,7 @@ pub const LABEL_OPERATION: &str = "operator.kairos.io/operation";
 pub const ANNOTATION_DO_NOT_DISRUPT: &str = "operator.kairos.io/do-not-disrupt";
 
 /// Annotation on a NodeOpUpgrade, set by users: any new value lets the nodes that did not succeed
-/// try again.
+/// try again. If the upgrade has completed, the preflight checks all nodes again.
 pub const ANNOTATION_RETRY_NODES: &str = "operator.kairos.io/retry";
 
 /// Annotation on a NodeOpUpgrade: what `kubectl kairos upgrade --latest` remembers between its

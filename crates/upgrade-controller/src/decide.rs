@@ -89,6 +89,15 @@ fn decide_attempt(
             }
             _ => restart(observed, node_op, before, now),
         },
+        // The restart resets the phase, so record first that the upgrade had completed.
+        Change::Retry
+            if request::is_new_retry_of_completed(observed.upgrade)
+                && observed.precedence.superseding.is_none() =>
+        {
+            let mut status = before;
+            status.accepted.get_or_insert_default().retries_completed = true;
+            Plan::update(status, Then::DecideAgain)
+        }
         Change::Retry | Change::NewImage => restart(observed, node_op, before, now),
     }
 }

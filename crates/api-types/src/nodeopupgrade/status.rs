@@ -263,6 +263,11 @@ pub struct AcceptedRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pending_retry: Option<PendingRetry>,
 
+    /// True if a retry has found the upgrade completed, and not superseded. The preflight then
+    /// decides again which nodes are done.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub retries_completed: bool,
+
     /// True if the upgrade had to wait for another one. It then skips nodes that run a newer
     /// version.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -13,7 +13,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::request::{
-    has_finished_with_its_image, needs_new_node_op, ordered_at, yields_to_later_upgrades,
+    has_finished_with_its_image, needs_new_node_op, ordered_at, pinned_image,
+    yields_to_later_upgrades,
 };
 use crate::status::is_terminal;
 
@@ -178,17 +179,20 @@ fn shows_terminal_status(upgrade: &DynamicObject) -> bool {
 }
 
 /// Returns the digest of the image in the spec, if it is known.
-fn digest(upgrade: &NodeOpUpgrade) -> Option<&str> {
+fn digest(upgrade: &NodeOpUpgrade) -> Option<String> {
     let status = upgrade.status.as_ref()?;
+    let pinned = || {
+        Some(
+            ImageReference::new(&pinned_image(upgrade)?)
+                .digest()?
+                .to_owned(),
+        )
+    };
     if needs_new_node_op(upgrade) && !has_finished_with_its_image(upgrade) {
-        return None;
+        return pinned();
     }
-    let resolved = status
-        .image
-        .as_ref()
-        .and_then(|image| image.digest.as_deref());
-    resolved
-        .or_else(|| ImageReference::new(status.accepted.as_ref()?.pinned_image.as_ref()?).digest())
+    let resolved = status.image.as_ref().and_then(|image| image.digest.clone());
+    resolved.or_else(pinned)
 }
 
 /// Returns a key that sorts older upgrades first. The name breaks ties, because objects from one

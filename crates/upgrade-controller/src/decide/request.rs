@@ -9,7 +9,7 @@ use api_types::names::ANNOTATION_RETRY_NODES;
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase, NodeReason, NodeStatus, ResolvedImage};
 use api_types::nodeopupgrade::{
     AcceptedRequest, Deferral, FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeSpec,
-    NodeOpUpgradeStatus, PendingRetry,
+    NodeOpUpgradeStatus, PendingRetry, UpgradePhase,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -64,11 +64,26 @@ pub(super) fn pending_retry<'a>(
         .filter(|pending| Some(&pending.value) == value)
 }
 
+/// Returns `true` if a retry has found the upgrade completed, and the status does not say so yet.
+/// An upgrade that is known to be superseded does not count, because its preflight would find that
+/// the nodes of the later upgrade need the earlier image (G11).
+pub(super) fn is_new_retry_of_completed(upgrade: &NodeOpUpgrade) -> bool {
+    let (Some(status), Some(accepted)) = (&upgrade.status, accepted(upgrade)) else {
+        return false;
+    };
+    status.phase == Some(UpgradePhase::Completed)
+        && is_retry(upgrade, accepted)
+        && !accepted.retries_completed
+        && accepted.superseded_by.is_none()
+        && status.covered_by.is_none()
+}
+
 /// Returns `true` if the next decision depends on whether a later upgrade has superseded this
 /// upgrade.
 pub(crate) fn yields_to_later_upgrades(upgrade: &NodeOpUpgrade) -> bool {
     upgrade.spec.rollout.include_new_nodes
         || requests_late_rollback(upgrade)
+        || is_new_retry_of_completed(upgrade)
         || upgrade.status.as_ref().is_some_and(is_terminal)
             && Change::classify(upgrade) == Change::Replace
 }
@@ -134,6 +149,7 @@ pub(super) fn accept(upgrade: &NodeOpUpgrade, now: Timestamp) -> AcceptedRequest
         },
         deferral: None,
         pending_retry: None,
+        retries_completed: false,
         retry: retry.cloned().or(previous.retry),
         superseded_by: if restarts {
             None
@@ -182,7 +198,7 @@ pub(super) fn follows_new_nodes(upgrade: &NodeOpUpgrade) -> bool {
 }
 
 /// Returns the image with the digest that the next NodeOp has to keep (G8).
-fn pinned_image(upgrade: &NodeOpUpgrade) -> Option<String> {
+pub(super) fn pinned_image(upgrade: &NodeOpUpgrade) -> Option<String> {
     let previous = accepted(upgrade)?;
     if !needs_new_node_op(upgrade) {
         return previous.pinned_image.clone();
@@ -195,10 +211,16 @@ fn pinned_image(upgrade: &NodeOpUpgrade) -> Option<String> {
 
 /// Returns the image with the digest that earlier NodeOps have installed on some nodes.
 pub(super) fn installed_image(upgrade: &NodeOpUpgrade) -> Option<String> {
-    let installed = upgrade
-        .status
-        .as_ref()?
+    let status = upgrade.status.as_ref()?;
+    // An upgrade can complete by skipping all nodes. Its retry must not follow a moved tag either.
+    let has_completed = is_new_retry_of_completed(upgrade) || accepted(upgrade)?.retries_completed;
+    let completed_with = status
+        .image
+        .as_ref()
+        .filter(|image| has_completed && image.digest.is_some());
+    let installed = status
         .image_for_retry()
+        .or(completed_with)
         .filter(|image| image.name == upgrade.spec.image);
     let pinned = accepted(upgrade)?.pinned_image.clone();
     pinned.or_else(|| installed.map(ResolvedImage::reference))
@@ -217,13 +239,15 @@ pub(super) fn carried_over_nodes(upgrade: &NodeOpUpgrade) -> BTreeMap<String, No
         .and_then(|before| before.node_selector)
         != spec.node_selector;
     let is_same_installation = Edit::since(accepted, upgrade).keeps_installation();
-    // After an edit of the selector, the preflight decides again which nodes are done. That does
-    // not work with `force` or for the recovery system, where it skips no node for its version. In
-    // these cases, and after a retry, nodes stay done.
-    let stays_done = !has_new_selector
-        || is_retry(upgrade, accepted)
-        || spec.force
-        || !spec.first_stage().writes_active();
+    // After an edit of the selector, or a retry of a completed upgrade, the preflight decides again
+    // which nodes are done. That does not work with `force` or for the recovery system, where it
+    // skips no node for its version. In these cases, and after any other retry, nodes stay done.
+    let checks_again = if is_retry(upgrade, accepted) {
+        accepted.retries_completed
+    } else {
+        has_new_selector
+    };
+    let stays_done = !checks_again || spec.force || !spec.first_stage().writes_active();
     let carried_over = |entry: &NodeStatus| match entry.phase {
         // Check a node that was skipped as newer again, because `allow` may now permit the
         // downgrade.

@@ -599,3 +599,29 @@ mod advice {
         );
     }
 }
+
+/// A node returns to its previous image after the upgrade has completed.
+mod late_fallback {
+    use super::*;
+
+    fn fallen_back() -> String {
+        format!("{WATCHED}/Finished+30:FallBack")
+    }
+
+    #[test]
+    fn nothing_is_repeated_without_retry() {
+        let ending = play(&fallen_back());
+        assert_eq!(ending.machines["w1"].version, "v1");
+        assert_eq!(ending.status["phase"], "Completed");
+    }
+
+    #[test]
+    fn retry_reinstalls_only_that_node() {
+        let ending = play(&format!("{}/Finished+120:Retry", fallen_back()));
+        let machine = &ending.machines["w1"];
+        assert_eq!((&*machine.version, machine.is_cordoned), ("v2", false));
+        assert_eq!(machine.previous_version, "v1");
+        assert_eq!(ending.status["phase"], "Completed");
+        assert_eq!(ending.status["summary"]["skipped"], 2);
+    }
+}

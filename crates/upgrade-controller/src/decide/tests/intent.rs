@@ -372,3 +372,112 @@ fn removal_of_force_applies_only_to_remaining_nodes() {
         assert!(options.contains(r#""skip":"SameVersion""#), "{options}");
     }
 }
+
+/// A node can leave the image after its success, for example by a late fallback.
+mod retry_of_completed_upgrade {
+    use super::*;
+
+    const DONE: &str = "a: {phase: Completed}";
+
+    fn resolved(mut fixture: Fixture, digest: &str) -> Fixture {
+        let image = json!({"name": fixture.upgrade.spec.image, "digest": digest});
+        let image: Option<_> = serde_json::from_value(image).unwrap();
+        let reported = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
+        reported.image.clone_from(&image);
+        fixture.upgrade.status.as_mut().unwrap().image = image;
+        fixture
+    }
+
+    /// Retries the upgrade, and returns the nodes that its new NodeOp excludes.
+    fn excluded_by_retry(fixture: &mut Fixture, value: &str) -> String {
+        fixture.retry(value);
+        assert_eq!(fixture.reconcile(), "delete, create");
+        fixture.listed_nodes()[1].clone()
+    }
+
+    #[test]
+    fn preflight_decides_again_if_it_can_skip() {
+        for (fields, excluded) in [
+            ("", ""),
+            ("force: true", "a"),
+            ("upgradeActive: false\nupgradeRecovery: true", "a"),
+        ] {
+            let mut fixture = finished(&format!("image: i\n{fields}"), COMPLETED, DONE);
+            assert_eq!(excluded_by_retry(&mut fixture, "1"), excluded, "{fields}");
+        }
+    }
+
+    #[test]
+    fn new_nodes_stay_included() {
+        let mut fixture = finished("image: i\nincludeNewNodes: true", COMPLETED, DONE);
+        fixture.retry("1");
+        assert_eq!(fixture.reconcile(), "replaced, delete, create");
+        assert_eq!(fixture.listed_nodes(), ["", ""]);
+        assert!(fixture.node_op.unwrap().spec.rollout.include_new_nodes);
+    }
+
+    #[test]
+    fn recovery_systems_are_not_written_again() {
+        let mut fixture = finished("image: i\nupgradeRecovery: true", COMPLETED, DONE);
+        fixture.report_recovery(COMPLETED, DONE);
+        fixture.retry("1");
+        assert_eq!(fixture.reconcile(), "delete recovery, delete, create");
+        assert_eq!(fixture.listed_nodes(), ["", ""]);
+        fixture.report(COMPLETED, DONE);
+        assert_eq!(fixture.reconcile(), "");
+        assert_eq!(fixture.state(), ["Completed", "Ready"]);
+    }
+
+    #[test]
+    fn request_counts_once() {
+        let mut fixture = finished("image: i", COMPLETED, DONE);
+        excluded_by_retry(&mut fixture, "1");
+        fixture.report(FAILED, ONE_DONE_ONE_FAILED);
+        fixture.reconcile();
+        assert_eq!(excluded_by_retry(&mut fixture, "2"), "a");
+        fixture.report(COMPLETED, "b: {phase: Completed}");
+        fixture.reconcile();
+        // Git applies the same manifest again.
+        fixture.retry("2");
+        assert_eq!(fixture.reconcile(), "");
+    }
+
+    #[test]
+    fn moved_tag_is_not_followed() {
+        let skipped = "a: {phase: Completed, reason: Skipped}";
+        let mut fixture = resolved(finished("image: i", COMPLETED, skipped), "sha256:a");
+        assert_eq!(excluded_by_retry(&mut fixture, "1"), "");
+        assert_eq!(fixture.node_op.unwrap().spec.image.unwrap(), "i@sha256:a");
+    }
+
+    #[test]
+    fn later_upgrade_is_not_undone() {
+        for (image, digest, excluded) in [
+            ("v3", "sha256:b", "a"),
+            ("v2", "sha256:b", "a"),
+            ("mirror", "sha256:a", ""),
+        ] {
+            let mut fixture = resolved(finished("image: v2", COMPLETED, DONE), "sha256:a");
+            let later = finished(&format!("image: {image}"), COMPLETED, DONE);
+            let mut later = resolved(later, digest).upgrade;
+            later.metadata.name = Some("to-v3".to_owned());
+            fixture.others = vec![later];
+            fixture.retry("1");
+            assert!(yields_to_later_upgrades(&fixture.upgrade));
+            assert_eq!(excluded_by_retry(&mut fixture, "1"), excluded, "{image}");
+        }
+    }
+
+    #[test]
+    fn deleted_later_upgrade_is_not_undone() {
+        let records: [fn(&mut NodeOpUpgradeStatus); 2] = [
+            |status| status.covered_by = Some("shop/later".to_owned()),
+            |status| status.accepted.as_mut().unwrap().superseded_by = Some("shop/later".into()),
+        ];
+        for record in records {
+            let mut fixture = finished("image: v2", COMPLETED, DONE);
+            record(fixture.upgrade.status.as_mut().unwrap());
+            assert_eq!(excluded_by_retry(&mut fixture, "1"), "a");
+        }
+    }
+}

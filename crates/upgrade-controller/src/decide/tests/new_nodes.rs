@@ -106,7 +106,8 @@ fn new_nodes_since_resets_only_for_new_image() {
         let options = command[3].strip_prefix("--options=").unwrap();
         options.parse::<UpgradeOptions>().unwrap().new_nodes_since
     };
-    let mut fixture = completed(FOLLOWING);
+    // With `force`, the retry of a completed upgrade still excludes the nodes that are done.
+    let mut fixture = completed(&format!("{FOLLOWING}\nforce: true"));
     fixture.second = 50;
     fixture.retry("1");
     assert_eq!(fixture.reconcile(), "replaced, delete, create");
