@@ -136,6 +136,9 @@ pub const ANNOTATION_PENDING_VERIFICATION: &str = "operator.kairos.io/pending-ve
 /// Label with the system that a node has booted, such as `active` or `passive`.
 pub const LABEL_BOOT_STATE: &str = "kairos.io/boot-state";
 
+/// Annotation on a Node: the digest of the image that it runs, if an upgrade has recorded one.
+pub const ANNOTATION_IMAGE_DIGEST: &str = "kairos.io/image-digest";
+
 /// Label on a ClusterRole, set by users: with [`VALUE_TRUE`], the nodeop-controller gets its
 /// rules, to read the objects of health checks.
 pub const LABEL_HEALTH_CHECKS: &str = "operator.kairos.io/health-checks";

@@ -4,6 +4,7 @@
 
 pub(crate) mod artifact;
 pub(crate) mod controller;
+pub(crate) mod drift;
 pub(crate) mod gitops;
 pub(crate) mod inventory;
 pub(crate) mod object;

@@ -119,6 +119,33 @@ pub(crate) fn cluster_node(name: &str, version: &str) -> (String, Node) {
     (name.to_owned(), serde_json::from_value(node).unwrap())
 }
 
+/// Returns a Node as the node-labeller has found it in its current boot, whose ID is `boot_state`.
+pub(crate) fn detected_node(name: &str, boot_state: &str, digest: Option<&str>) -> Node {
+    let detected = json!({"boot": boot_state, "result": "Kairos"});
+    let mut node = json!({
+        "metadata": {
+            "name": name,
+            "labels": {"kairos.io/boot-state": boot_state},
+            "annotations": {"operator.kairos.io/detected": detected.to_string()},
+        },
+        "status": {"nodeInfo": {"bootID": boot_state}},
+    });
+    if let Some(digest) = digest {
+        node["metadata"]["annotations"]["kairos.io/image-digest"] = json!(digest);
+    }
+    serde_json::from_value(node).unwrap()
+}
+
+/// Returns an upgrade that has installed the digest `sha256:a` on the node `a`.
+pub(crate) fn completed_upgrade() -> Operation {
+    let mut upgrade = operation("Completed", &[("a".to_owned(), node("Completed", ""))]);
+    upgrade.kind = Kind::Upgrade;
+    upgrade.spec = json!({"image": "os:1.0.0"});
+    let image = json!({"name": "os:1.0.0", "digest": "sha256:a"});
+    upgrade.status.image = serde_json::from_value(image).unwrap();
+    upgrade
+}
+
 /// Returns lines without colors.
 pub(crate) fn plain(lines: &[String]) -> String {
     console::strip_ansi_codes(&lines.join("\n")).into_owned()

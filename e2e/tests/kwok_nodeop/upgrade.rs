@@ -1,6 +1,7 @@
 //! Tests upgrades, for which the upgrade-controller creates NodeOps.
 
-use api_types::names::{ANNOTATION_FINISHED, ANNOTATION_RETRY_NODES};
+use api_types::detection::ANNOTATION_DETECTED;
+use api_types::names::{ANNOTATION_FINISHED, ANNOTATION_RETRY_NODES, LABEL_BOOT_STATE};
 use api_types::nodeop::{Concurrency, NodeOp, NodeStep};
 use api_types::nodeopupgrade::{NodeOpUpgrade, UpgradePhase};
 use e2e::objects;
@@ -105,6 +106,43 @@ async fn deleted_node_op_fails_upgrade_until_retry() {
             node_ops.get_opt("to-v2").await.unwrap()
         })
         .await;
+}
+
+#[tokio::test]
+async fn retry_reinstalls_node_that_has_left_image() {
+    let world = World::new(cluster().await, "left-image").await;
+    let nodes = world.nodes(1, &[]).await;
+    let node = &nodes[0];
+    let upgrades = world.api::<NodeOpUpgrade>();
+    let spec = json!({"image": "registry.example.com/kairos:v2",
+        "nodeSelector": {"matchLabels": {LABEL: world.name()}}});
+    let upgrade = json!({"metadata": {"name": "op"}, "spec": spec});
+    world.create::<NodeOpUpgrade>(upgrade).await;
+    let install = async || {
+        world.reboot_when_permitted(node).await;
+        world
+            .eventually("the upgrade has completed", async || {
+                let status = upgrades.get("op").await.unwrap().status?;
+                (status.phase == Some(UpgradePhase::Completed)).then_some(())
+            })
+            .await;
+    };
+    install().await;
+
+    // What the node-labeller writes after a fallback.
+    let detected = json!({"boot": world.boot_id(node).await, "result": "Kairos"});
+    let passive = json!({"metadata": {"labels": {LABEL_BOOT_STATE: "passive"},
+        "annotations": {ANNOTATION_DETECTED: detected.to_string()}}});
+    objects::patch(&world.node_api(), node, passive).await;
+    for (verb, expected) in [
+        ("status", format!("{node} has booted another system")),
+        ("retry", format!("reinstalls the image on {node}")),
+    ] {
+        let [output, _] = kairos(&world.cluster, world.name(), TIMEOUT, &[verb, "op"]).await;
+        assert!(output.contains(&expected), "{output}");
+    }
+    install().await;
+    assert_eq!(world.created("jobs"), 2);
 }
 
 /// Once the rebooting node is finished, the new image reaches all nodes.

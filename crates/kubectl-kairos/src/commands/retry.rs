@@ -1,5 +1,6 @@
 //! `kubectl kairos retry OPERATION`: retries a finished operation on the nodes that did not
-//! succeed. The module `artifact` does the same for a build.
+//! succeed, or that have left the image of a completed upgrade. The module `artifact` does the same
+//! for a build.
 
 mod artifact;
 
@@ -11,6 +12,7 @@ use api_types::conditions::Reason;
 use api_types::names::{ANNOTATION_RETRY_NODES, ANNOTATION_RETRY_OF};
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase};
 use api_types::nodeopupgrade::UpgradePhase;
+use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
@@ -20,11 +22,12 @@ use crate::client::find;
 use crate::client::upgrades::{self, Subject};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal;
-use crate::state::gitops;
+use crate::render::summary::abbreviate_names;
 use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::{Kind, Operation};
+use crate::state::{drift, gitops};
 
-/// RBAC permissions of the command.
+/// RBAC permissions of the command. Listing nodes is optional.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
     command: "retry",
     rules: &[
@@ -78,6 +81,7 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
         .is_some_and(|accepted| accepted.deferral.is_some());
     ensure!(
         has_deferred_edit
+            || checks_all_nodes(operation)
             || counts.completed < counts.total
             || operation.phase() == Some(UpgradePhase::Failed),
         "{operation} has succeeded on all nodes, so there is nothing to retry"
@@ -86,6 +90,29 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
         bail!("{operation} belongs to an upgrade. Retry nodeopupgrade/{upgrade} instead.");
     }
     Ok(())
+}
+
+/// Returns `true` if a retry lets the preflight decide again which nodes are done.
+fn checks_all_nodes(operation: &Operation) -> bool {
+    drift::is_current_upgrade(operation) && operation.spec["force"] != true
+}
+
+/// Says what the retry does, as a clause that follows the name of the operation. Only the
+/// controller knows the upgrades of all namespaces, so a later one is named as a condition.
+fn describe(operation: &Operation, nodes: &[Node]) -> String {
+    if !checks_all_nodes(operation) {
+        return "retries the nodes that did not succeed".to_owned();
+    }
+    let names = drift::drifted_nodes(operation, nodes);
+    let targets = if names.is_empty() {
+        "any that has left it".to_owned()
+    } else {
+        abbreviate_names(&names, names.len())
+    };
+    format!(
+        "checks all nodes again, and reinstalls the image on {targets}, unless a later upgrade has \
+         superseded it"
+    )
 }
 
 /// Returns the value of the annotation that lets the upgrade-controller retry an upgrade. Each new
@@ -179,6 +206,11 @@ pub(crate) async fn run(
         }
     };
     check(&operation)?;
+    let nodes = if checks_all_nodes(&operation) {
+        connection.nodes().await.unwrap_or_default()
+    } else {
+        Vec::new()
+    };
     let name = match operation.kind {
         Kind::Upgrade => {
             // A GitOps tool would restore the value from Git, which would start a second retry.
@@ -200,7 +232,7 @@ pub(crate) async fn run(
     };
     let started = format!("{}/{name}", operation.kind.resource());
     let follow = connection.command(&format!("kubectl kairos status {started} --watch"));
-    terminal::print(&[format!("{started} retries the nodes that did not succeed")])?;
+    terminal::print(&[format!("{started} {}", describe(&operation, &nodes))])?;
     terminal::note(&format!("To watch it, run {follow}."));
     Ok(ExitCode::SUCCESS)
 }
@@ -211,7 +243,7 @@ mod tests {
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
     use super::*;
-    use crate::testing::{at, node, operation};
+    use crate::testing::{at, completed_upgrade, detected_node, node, operation};
 
     #[test]
     fn retry_requires_finished_unsuccessful_operation() {
@@ -224,6 +256,16 @@ mod tests {
         let completed = retried("Completed", "Completed").unwrap_err();
         assert!(completed.contains("nothing to retry"), "{completed}");
         assert_eq!(retried("Failed", "Failed"), Ok(()));
+    }
+
+    #[test]
+    fn completed_upgrade_names_nodes_to_reinstall() {
+        let mut upgrade = completed_upgrade();
+        check(&upgrade).unwrap();
+        let effect = describe(&upgrade, &[detected_node("a", "passive", None)]);
+        assert!(effect.contains("reinstalls the image on a,"), "{effect}");
+        upgrade.spec["force"] = json!(true);
+        assert!(check(&upgrade).is_err());
     }
 
     #[test]

@@ -13,8 +13,8 @@ use crate::client::watch::{next_step, watch};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::{self, note, print};
 use crate::output::text::Wrap;
-use crate::render::overview;
 use crate::render::view::{self, Viewport};
+use crate::render::{overview, summary};
 use crate::state::controller::Controller;
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind, Scope};
@@ -97,7 +97,12 @@ pub(crate) async fn run(
     };
     let now = Timestamp::now();
     let mut lines = view::render(&object, &inventory, viewport, now);
-    if let Some(advice) = next_step(&connection, &object) {
+    let retry = connection.command(&format!("kubectl kairos retry {}", object.name()));
+    let drift = match &object {
+        Object::Operation(operation) => summary::drift(operation, inventory.nodes(), &retry),
+        Object::Artifact(_) => None,
+    };
+    if let Some(advice) = drift.or_else(|| next_step(&connection, &object)) {
         lines.push(String::new());
         lines.extend(terminal::paragraph(&advice));
     }

@@ -4,8 +4,10 @@ use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
 use api_types::nodeop::NodePhase;
+use k8s_openapi::api::core::v1::Node;
 
 use crate::output::text::{Severity, plural};
+use crate::state::drift::drifted_nodes;
 use crate::state::inventory::Inventory;
 use crate::state::operation::{Kind, Operation, node_message, node_state, node_warnings};
 
@@ -93,6 +95,32 @@ pub(crate) fn abbreviate_names<T: Borrow<str>>(names: &[T], total: usize) -> Str
         None | Some(0) => shown,
         Some(more) => format!("{shown} and {more} more"),
     }
+}
+
+/// Names the nodes that have left the image of a completed upgrade, if there are any. `retry` is
+/// the command that retries the upgrade.
+pub(crate) fn drift<'a>(
+    upgrade: &Operation,
+    nodes: impl IntoIterator<Item = &'a Node>,
+    retry: &str,
+) -> Option<String> {
+    let names = drifted_nodes(upgrade, nodes);
+    let verb = match names.len() {
+        0 => return None,
+        1 => "has",
+        _ => "have",
+    };
+    // With `force`, the preflight cannot tell these nodes from the others.
+    let force = if upgrade.spec["force"] == true {
+        "set spec.force to false, and "
+    } else {
+        ""
+    };
+    Some(format!(
+        "{} {verb} booted another system since this upgrade. Unless that is intended, {force}run \
+         {retry} to install the image again.",
+        abbreviate_names(&names, names.len())
+    ))
 }
 
 #[cfg(test)]

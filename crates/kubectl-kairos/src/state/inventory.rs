@@ -40,6 +40,10 @@ impl Inventory {
         self.nodes.get(name)
     }
 
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.nodes.len()
     }

@@ -22,6 +22,7 @@ use crate::client::approval::{approved_version, unknown_approval};
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::registry::Registry;
+use crate::render::summary;
 use crate::state::operation::Operation;
 
 use choose::{Channel, EndOfSeries, split_image};
@@ -103,13 +104,14 @@ pub(super) async fn plan(
         let source = Source::new(flags, upgrade, stage, note)?;
         source.look_up(connection, node_selector).await?
     };
-    Ok(plan::decide(
-        upgrade,
-        stage,
-        lookup,
-        &command("status"),
-        now,
-    ))
+    let mut plan = plan::decide(upgrade, stage, lookup, &command("status"), now);
+    if stage == Stage::Completed && plan.action == Action::Keep {
+        // Only name these nodes, because an administrator may have rolled them back on purpose.
+        let nodes = connection.nodes().await.unwrap_or_default();
+        plan.reasons
+            .extend(summary::drift(upgrade, &nodes, &command("retry")));
+    }
+    Ok(plan)
 }
 
 /// The repository of an upgrade's image.

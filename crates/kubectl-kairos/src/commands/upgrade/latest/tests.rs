@@ -1100,3 +1100,14 @@ mod failures {
         check(&outcome, "keep", "tried before");
     }
 }
+
+#[tokio::test]
+async fn drifted_node_is_named_but_not_retried() {
+    let mut world = World::new("1.0.0=sha256:a");
+    world.nodes = vec![testing::detected_node("a", "passive", None)];
+    let plan = world.plan(&testing::completed_upgrade()).await.unwrap();
+    assert_eq!((plan.action, plan.errors.len()), (Action::Keep, 0));
+    let expected = "a has booted another system since this upgrade. Unless that is intended, run \
+        `kubectl kairos retry op";
+    assert!(plan.reasons[1].starts_with(expected), "{:?}", plan.reasons);
+}
