@@ -10,10 +10,13 @@ use serde_json::Value;
 use super::{FollowUpStatus, NodeOpUpgradeSpec};
 use crate::ImageReference;
 use crate::nodeop::{
-    FailedNode, FailedState, NodeCounts, NodePhase, NodeReason, NodeState, NodeStatus, Phase,
-    ResolvedImage,
+    FailedNode, FailedState, NextStep, NodeCounts, NodePhase, NodeReason, NodeState, NodeStatus,
+    Phase, ResolvedImage,
 };
 use crate::rollout::{Preview, RolloutStatus};
+
+/// Maximum number of nodes in a command that a message suggests.
+const MAX_NAMES_IN_COMMAND: usize = 10;
 
 /// The observed state of the upgrade, overall and per node.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -134,6 +137,40 @@ impl NodeOpUpgradeStatus {
     pub fn is_rolled_back(&self, node: &str) -> bool {
         self.failed_node(node)
             .is_some_and(|node| node.state == FailedState::RolledBack)
+    }
+
+    /// Returns the advice about the nodes that keep an image from which others were rolled back.
+    /// The next upgrade would make it their previous image.
+    pub fn describe_upgraded_nodes(&self) -> Option<String> {
+        let blames_image = |name: &String| {
+            self.failed_node(name).is_some_and(|node| {
+                node.state == FailedState::RolledBack && node.next_step != NextStep::CheckRegistry
+            })
+        };
+        if !self.node_statuses.keys().any(blames_image) {
+            return None;
+        }
+        let nodes: Vec<&str> = self
+            .node_statuses
+            .iter()
+            .filter(|(_, entry)| entry.has_succeeded())
+            .map(|(name, _)| name.as_str())
+            .collect();
+        let (named, others) = nodes.split_at(nodes.len().min(MAX_NAMES_IN_COMMAND));
+        let (subject, object) = match named {
+            [] => return None,
+            [node] => (format!("The node {node} keeps"), "it"),
+            _ => ("Other nodes keep".to_owned(), "them"),
+        };
+        let rest = match others.len() {
+            0 => String::new(),
+            more => format!(", and likewise for the other {more} that have completed"),
+        };
+        Some(format!(
+            "{subject} the image, and could fall back to it from the next one. To roll {object} \
+             back first, run `kubectl kairos rollback {}`{rest}.",
+            named.join(" ")
+        ))
     }
 
     /// Returns `true` if the history shows this image as completed, so that an edit may return to

@@ -201,7 +201,7 @@ impl Operation {
         if self.counts().failed == 0 || is_edit_deferred || self.status.covered_by.is_some() {
             return Some(self.message().to_owned());
         }
-        // If a retry cannot help, give no advice: the node's message names the edit that can.
+        // If a retry cannot help, the failed node's message names the edit that can.
         let rollback = self
             .status
             .rollback
@@ -209,6 +209,7 @@ impl Operation {
             .map(|rollback| &rollback.nodes);
         should_retry(&self.status.node_statuses, rollback)
             .then(|| format!("Once the cause is fixed, run {retry}."))
+            .or_else(|| self.status.describe_upgraded_nodes())
     }
 
     pub(crate) fn is_finished(&self) -> bool {
@@ -603,5 +604,19 @@ mod tests {
         node.reason = Some(NodeReason::PreflightFailed);
         node.report = Some("KubernetesSkew".to_owned());
         assert_eq!(upgrade.advice("COMMAND"), None);
+    }
+
+    #[test]
+    fn rollback_names_nodes_that_keep_image() {
+        let mut upgrade = failed_upgrade();
+        let completed = ["a", "b"].map(|name| (name.to_owned(), node("Completed", "")));
+        upgrade.status.node_statuses.extend(completed);
+        let rollback = "nodes: {worker-1: {phase: Completed}}";
+        upgrade.status.rollback = serde_saphyr::from_str(rollback).unwrap();
+        let advice = upgrade.advice("COMMAND").unwrap();
+        assert!(
+            advice.ends_with("`kubectl kairos rollback a b`."),
+            "{advice}"
+        );
     }
 }

@@ -22,7 +22,6 @@ use super::{MAX_CONDITION_MESSAGE_BYTES, set};
 
 /// Maximum number of names in a list of nodes. The others are counted.
 const MAX_NAMES: usize = 3;
-const MAX_NAMES_IN_COMMAND: usize = 10;
 
 /// Returns `true` if the node has failed, and runs the image or has fallen back from it. A node
 /// that has not rebooted still runs its previous image, and nothing can run on one that is down.
@@ -185,27 +184,6 @@ fn describe_version(rollback: &NodeStatus) -> String {
         .unwrap_or_default()
 }
 
-/// Returns a space and the sentences about the nodes that have succeeded, or nothing if none has.
-fn describe_upgraded_nodes(status: &NodeOpUpgradeStatus) -> String {
-    let nodes: Vec<&str> = status
-        .node_statuses
-        .iter()
-        .filter(|(_, entry)| entry.has_succeeded())
-        .map(|(name, _)| name.as_str())
-        .collect();
-    let (named, others) = nodes.split_at(nodes.len().min(MAX_NAMES_IN_COMMAND));
-    let command = format!("`kubectl kairos rollback {}`", named.join(" "));
-    match (named, others.len()) {
-        ([], _) => String::new(),
-        ([node], _) => format!(" The node {node} keeps the image. To roll it back, run {command}."),
-        (_, 0) => format!(" Other nodes keep the image. To roll them back, run {command}."),
-        (_, more) => format!(
-            " Other nodes keep the image. To roll them back, run {command}, and likewise for the \
-             other {more} that have completed."
-        ),
-    }
-}
-
 /// Returns a space and the sentences about the workloads that a rollback has not brought back.
 fn remaining_damage(rollback: &NodeStatus) -> Option<String> {
     let warning = rollback.message.as_ref()?;
@@ -333,8 +311,7 @@ fn finished(
         .nodes
         .iter()
         .filter(|(name, _)| status.is_rolled_back(name))
-        .find_map(|(_, node)| remaining_damage(node))
-        .map(|damage| damage + &describe_upgraded_nodes(&status));
+        .find_map(|(_, node)| remaining_damage(node));
     let not_rolled_back = problem.map(|(name, node)| {
         let what = match node.phase {
             // The advice of its NodeOp, such as to raise a timeout, starts no second rollback.
@@ -356,7 +333,13 @@ fn finished(
     } else {
         Reason::RollbackFailed
     };
-    let rest: String = damage.into_iter().chain(not_rolled_back).collect();
+    let upgraded = status
+        .describe_upgraded_nodes()
+        .map(|text| format!(" {text}"));
+    let rest: String = [damage, upgraded, not_rolled_back]
+        .into_iter()
+        .flatten()
+        .collect();
     let next_step = problem
         .or(rollback.nodes.first_key_value())
         .and_then(|(name, node)| {

@@ -133,7 +133,8 @@ fn workload_that_stays_short_is_named() {
         &format!("b: {{phase: Completed, warnings: [{warning}]}}"),
     );
     let expected = "b. The damage is not over. Deployment web has no Ready Pod. The node a keeps \
-        the image. To roll it back, run `kubectl kairos rollback a`. Set spec.image";
+        the image, and could fall back to it from the next one. To roll it back first, run \
+        `kubectl kairos rollback a`. Set spec.image";
     assert_eq!(fixture.state(), ["RollbackFailed", "Stalled"]);
     assert!(fixture.status().is_rolled_back("b"));
     assert!(
@@ -458,6 +459,7 @@ fn pull_failure_keeps_its_advice() {
     fixture.report_rollback(COMPLETED, "b: {phase: Completed, report: RolledBack v1}");
     let advice = "Check the Pod's image and its registry, and retry.";
     assert!(fixture.message().contains(advice), "{}", fixture.message());
+    assert!(!fixture.message().contains("keeps the image"));
     let message = fixture.status().node_statuses["b"]
         .message
         .as_ref()
