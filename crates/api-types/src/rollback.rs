@@ -12,8 +12,8 @@ const SUBCOMMAND: &str = "rollback";
 
 /// The next step after a rollback that has not helped. At each boot, Kairos copies some directories
 /// of the image to the persistent partition, and never deletes a file there.
-pub const CHECK_PERSISTENT_FILES: &str = "Look for files of the failed image in persistent \
-    directories such as /etc/systemd, which no rollback restores (docs/rollback.md).";
+pub const CHECK_PERSISTENT_FILES: &str = "If the failed image is the cause, look for its files in \
+    persistent directories such as /etc/systemd, which no rollback restores (docs/rollback.md).";
 
 /// Which images a rollback undoes.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -52,6 +52,8 @@ pub enum NextStep {
     Retry,
     /// Retry once a Pod can pull its image. The OS image is the less likely cause.
     CheckRegistry,
+    /// Find out why a workload is down on both images. The OS image may not be the cause.
+    CheckWorkload,
     /// Do what the message of the failure says. A retry would end in the same way.
     FollowCause,
     /// Nothing, until the rollback has a result.
@@ -71,11 +73,16 @@ impl FailedNode {
         // The previous image may not read the datastore, so a rollback would reject this node.
         let has_new_kubernetes =
             entry.report.as_deref().and_then(code_of) == Some(WatchdogBlocker::KubernetesChange);
+        // A rollback that has succeeded has a message only to name a workload that is still down.
+        let is_still_down = entry.has_failed_for_workloads()
+            && rollback
+                .is_some_and(|node| node.has_failed_for_workloads() || node.message.is_some());
         let next_step = match (state, rollback.map(|rollback| rollback.phase)) {
             (FailedState::RollingBack, _) => NextStep::Wait,
             (FailedState::RolledBack, _) if entry.internal.pod_lacks_image => {
                 NextStep::CheckRegistry
             }
+            (FailedState::RolledBack, _) if is_still_down => NextStep::CheckWorkload,
             (FailedState::RolledBack, _) | (FailedState::FellBack, None) => {
                 NextStep::SetWorkingImage
             }
@@ -145,6 +152,11 @@ impl NextStep {
             Self::CheckRegistry => Some(
                 "Check the Pod's image and its registry, and retry. If only upgraded nodes cannot \
                  pull it, fix spec.image."
+                    .to_owned(),
+            ),
+            Self::CheckWorkload => Some(
+                "If the workload has a problem of its own, repair it and retry. Otherwise, set \
+                 spec.image to a working image."
                     .to_owned(),
             ),
             Self::RollBack => Some(format!(
@@ -230,6 +242,18 @@ mod tests {
             (skipped, (OnFailedImage, FollowCause)),
         ] {
             assert_eq!(assess(without_network("Cancelled"), rollback), expected);
+        }
+    }
+
+    #[test]
+    fn rollback_that_has_not_helped_does_not_blame_image() {
+        let down = json!({"phase": "Failed", "reason": "WorkloadsNotReady", "state": "Unverified"});
+        for (rollback, expected) in [
+            (json!({"phase": "Completed"}), SetWorkingImage),
+            (json!({"phase": "Completed", "message": "m"}), CheckWorkload),
+            (down.clone(), CheckWorkload),
+        ] {
+            assert_eq!(assess(down.clone(), rollback), (RolledBack, expected));
         }
     }
 }

@@ -134,7 +134,8 @@ fn workload_that_stays_short_is_named() {
     );
     let expected = "b. The damage is not over. Deployment web has no Ready Pod. The node a keeps \
         the image, and could fall back to it from the next one. To roll it back first, run \
-        `kubectl kairos rollback a`. Set spec.image";
+        `kubectl kairos rollback a`. If the workload has a problem of its own, repair it and \
+        retry. Otherwise, set spec.image";
     assert_eq!(fixture.state(), ["RollbackFailed", "Stalled"]);
     assert!(fixture.status().is_rolled_back("b"));
     assert!(
