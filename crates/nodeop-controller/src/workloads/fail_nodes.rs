@@ -211,9 +211,11 @@ fn about_pod(evidence: &[Evidence<'_>]) -> String {
 }
 
 fn next_step(node_op: &NodeOp, name: &str, entry: &NodeStatus, about_pod: String) -> String {
-    // Suggest a rollback only if this operation has rebooted the node. On a node that already had
-    // the image, a rollback would boot a passive image of unknown age.
-    let has_written = entry.reboot_status == Some(RebootStatus::Completed);
+    // Suggest a rollback only if this attempt has rebooted the node, or verifies it again after an
+    // earlier one. On a node that was skipped, it would boot a passive image of unknown age.
+    let has_written = entry.reboot_status == Some(RebootStatus::Completed)
+        || entry.internal.recheck.is_some()
+        || entry.has_succeeded();
     if node_op.purpose().is_rollback() && !entry.internal.pod_lacks_image {
         format!("{about_pod} {CHECK_PERSISTENT_FILES}")
     } else if node_op.purpose() != Purpose::Install {

@@ -233,14 +233,17 @@ async fn bad_image_stays_on_first_node_after_retry() {
     assert_eq!(event_type(&world, "NodeFailed").as_deref(), Some("Warning"));
     retry_first_node(&mut world).await;
     wait_out_workload_timeout(&mut world).await;
-    assert_only_first_node_failed(&world, "web-1 on a");
+    for text in ["web-1 on a", "kairos rollback a`"] {
+        assert_only_first_node_failed(&world, text);
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn rollback_is_advised_only_for_upgraded_nodes() {
     let written = json!({"phase": "Completed", "rebootStatus": "completed"});
     let skipped = json!({"phase": "Completed", "reason": "Skipped", "report": "UpToDate v2"});
-    for (earlier, expected) in [(written, true), (skipped, false)] {
+    let verified_again = json!({"phase": "Completed", "report": "Upgraded v2"});
+    for (earlier, expected) in [(written, true), (verified_again, true), (skipped, false)] {
         let mut world = second_node_is_next();
         world.patch(UPGRADE, json!({"status": {"nodeStatuses": {"a": earlier}}}));
         deploy(&world, "ReplicaSet", "web", &["b"], &json!({}));
