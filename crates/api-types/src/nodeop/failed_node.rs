@@ -39,7 +39,8 @@ pub enum FailedState {
     AboutToFallBack,
     /// The upgrade is rolling the node back.
     RollingBack,
-    /// The node has returned to its previous image by itself, and is not verified.
+    /// The node has returned to its previous image by itself or by hand, and the upgrade has not
+    /// verified it there.
     FellBack,
     /// The node runs its previous image, is verified, and boots that image until the next upgrade.
     RolledBack,
@@ -113,7 +114,7 @@ fn state_after_rollback(rollback: &NodeStatus) -> Option<FailedState> {
 fn own_state(entry: &NodeStatus) -> FailedState {
     let fallback = entry.fallback.as_ref().map(|fallback| fallback.phase);
     match entry.state {
-        _ if entry.has_fallen_back() => FailedState::FellBack,
+        _ if entry.has_fallen_back() || entry.internal.has_left_image => FailedState::FellBack,
         _ if entry.internal.has_returned => FailedState::OnUnknownImage,
         _ if fallback == Some(FallbackPhase::Pending) => FailedState::AboutToFallBack,
         Some(NodeState::NotStarted | NodeState::Unchanged) => FailedState::Unchanged,

@@ -253,6 +253,11 @@ pub struct InternalStatus {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_returned: bool,
 
+    /// True if the node has failed with the image of an upgrade, and has since been found in
+    /// service on its previous image, as after a rollback by hand.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_left_image: bool,
+
     /// The part of the message of a wait that says what holds the node up. Only set if the
     /// message says more than that.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,11 +1,12 @@
 //! Keeps the status of an upgrade's NodeOp true after a node has failed: says when the node is
 //! going to fall back, and later that it has, or that it no longer will. Also says when a node that
-//! was down has come back. Pure.
+//! was down has come back, and when an administrator has rolled a node back. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_types::Purpose;
+use api_types::detection::current_boot_state;
 use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{
     FailedNode, FailedState, FallbackPhase, NodeFallback, NodeOp, NodeOpStatus, NodeReason,
@@ -14,21 +15,22 @@ use api_types::nodeop::{
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::text::one_line;
 
-use crate::annotations::claims::is_same_node;
+use crate::annotations::claims::{claimed_by, is_same_node};
+use crate::annotations::repair::has_cordon_of_failure;
 use crate::annotations::verification;
 use crate::state::entry::MAX_MESSAGE_BYTES;
 use crate::state::observed::{is_cordoned, readiness};
 use crate::state::text::sentences;
 
-/// Returns `true` if a node is still going to fall back or may still come back, so that the status
-/// has to follow it.
+/// Returns `true` if a node is still going to fall back, or may still come back or be rolled back,
+/// so that the status has to follow it.
 pub(crate) fn are_pending(node_op: &NodeOp) -> bool {
     node_op.purpose() == Purpose::Install
         && node_op
             .status
             .iter()
             .flat_map(|status| status.node_statuses.values())
-            .any(|entry| is_pending(entry) || is_down(entry))
+            .any(|entry| is_pending(entry) || is_down(entry) || may_be_rolled_back(entry))
 }
 
 fn is_pending(entry: &NodeStatus) -> bool {
@@ -40,6 +42,24 @@ fn is_down(entry: &NodeStatus) -> bool {
     entry.state == Some(NodeState::Down)
         && entry.reason == Some(NodeReason::RebootTimedOut)
         && !entry.internal.has_returned
+}
+
+fn may_be_rolled_back(entry: &NodeStatus) -> bool {
+    entry.has_failed_after_command()
+        && !entry.internal.has_left_image
+        && matches!(
+            FailedNode::assess(entry, None).state,
+            FailedState::OnFailedImage | FailedState::OnUnknownImage | FailedState::FellBack
+        )
+}
+
+/// Returns `true` if the node runs its previous image, and nothing is left of its failure.
+fn is_rolled_back(node: &Node) -> bool {
+    current_boot_state(node) == Some("passive")
+        && claimed_by(node).is_none()
+        && !has_cordon_of_failure(node)
+        && NextBoot::from_node(node).is_none()
+        && verification::fallback(node).is_none()
 }
 
 /// Updates status entries from their Nodes, which have to be read from the API server. A cache may
@@ -77,7 +97,8 @@ fn updated(name: &str, before: &NodeStatus, node: Option<&Node>) -> Option<NodeS
         before.fallback.clone()
     };
     let has_just_returned = is_down(before) && node.is_some_and(|node| readiness(node).is_ok());
-    if fallback == before.fallback && !has_just_returned {
+    let has_just_left = may_be_rolled_back(before) && node.is_some_and(is_rolled_back);
+    if fallback == before.fallback && !has_just_returned && !has_just_left {
         return None;
     }
     let mut entry = NodeStatus {
@@ -85,6 +106,7 @@ fn updated(name: &str, before: &NodeStatus, node: Option<&Node>) -> Option<NodeS
         ..before.clone()
     };
     entry.internal.has_returned |= has_just_returned;
+    entry.internal.has_left_image |= has_just_left;
     entry.message = Some(describe(name, &entry, node));
     Some(entry)
 }
@@ -92,6 +114,7 @@ fn updated(name: &str, before: &NodeStatus, node: Option<&Node>) -> Option<NodeS
 fn describe(name: &str, entry: &NodeStatus, node: Option<&Node>) -> String {
     let FailedNode { state, next_step } = FailedNode::assess(entry, None);
     let state = match (state, &entry.fallback) {
+        _ if entry.internal.has_left_image => "The node is back on its previous image".to_owned(),
         (FailedState::OnUnknownImage, fallback) => {
             let time = fallback
                 .as_ref()

@@ -749,6 +749,7 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
                     recheck: entry.internal.recheck,
                     pod_lacks_image: entry.internal.pod_lacks_image,
                     has_returned: entry.internal.has_returned,
+                    has_left_image: entry.internal.has_left_image,
                     node_uid: entry.internal.node_uid.take(),
                     ..InternalStatus::default()
                 },

@@ -64,7 +64,8 @@ fn describe_fallback(name: &str, entry: &NodeStatus) -> String {
 }
 
 /// Copies the fallbacks of failed nodes and their messages from the NodeOp, which follows them
-/// after it has finished. Returns `true` if a fallback has changed, or a node has come back.
+/// after it has finished. Returns `true` if a fallback has changed, or a node has come back or was
+/// rolled back by hand.
 pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeOp) -> bool {
     let Some(reported) = &node_op.status else {
         return false;
@@ -75,9 +76,15 @@ pub(crate) fn follow_fallbacks(status: &mut NodeOpUpgradeStatus, node_op: &NodeO
             continue;
         };
         let has_new_fallback = entry.fallback.is_some() && entry.fallback != current.fallback;
-        if !has_new_fallback && entry.internal.has_returned == current.internal.has_returned {
+        // The result of an automatic rollback has messages of its own.
+        let has_just_left = status.rollback.is_none()
+            && current.internal.has_left_image
+            && !entry.internal.has_left_image;
+        let has_just_returned = entry.internal.has_returned != current.internal.has_returned;
+        if !has_new_fallback && !has_just_returned && !has_just_left {
             continue;
         }
+        entry.internal.has_left_image |= has_just_left;
         entry.internal.has_returned = current.internal.has_returned;
         entry.fallback.clone_from(&current.fallback);
         entry.message.clone_from(&current.message);

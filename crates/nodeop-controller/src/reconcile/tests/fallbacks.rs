@@ -1,6 +1,7 @@
 //! G12: what becomes of a node after it has failed in an upgrade.
 
 use api_types::agent::Step;
+use api_types::detection::ANNOTATION_DETECTED;
 use api_types::names::ANNOTATION_PENDING_VERIFICATION;
 use api_types::nodeop::should_retry;
 use api_types::rollback::RollbackScope;
@@ -61,6 +62,33 @@ async fn renamed_upgrade_reports_inherited_fallback() {
     );
     settle(&mut world).await;
     assert_eq!(entry_json(&world, "a")["fallback"]["phase"], "Pending");
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollback_by_hand_ends_advice_to_retry() {
+    let mut world = unverified().await;
+    let detect_passive = |world: &World, boot: &str| {
+        let detected = json!({"boot": boot, "result": "Kairos"}).to_string();
+        let metadata = json!({"labels": {"kairos.io/boot-state": "passive"},
+            "annotations": {ANNOTATION_DETECTED: detected}});
+        world.patch(&node_path("a"), json!({"metadata": metadata}));
+    };
+    world.boot("a", "rollback");
+    annotate(&world, "a", &json!({ANNOTATION_PENDING_VERIFICATION: null}));
+    settle(&mut world).await;
+    uncordon(&world, "a");
+    // The label may be left from before the upgrade.
+    detect_passive(&world, "earlier");
+    settle(&mut world).await;
+    assert!(should_retry(&world.status().node_statuses, None));
+
+    detect_passive(&world, "rollback");
+    settle(&mut world).await;
+    let expected = "The node is back on its previous image. Set spec.image to a working image.";
+    for message in [message(&world, "a"), world.status().message.unwrap()] {
+        assert!(message.ends_with(expected), "{message}");
+        assert!(!message.contains("cordoned"), "{message}");
+    }
 }
 
 /// Returns an upgrade in which `a` has not come back from its reboot.

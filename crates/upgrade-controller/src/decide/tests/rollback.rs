@@ -1,6 +1,6 @@
 //! `spec.rollbackOnFailure`. The cluster model has the cases that need nodes.
 
-use api_types::nodeop::{NodeOpSpec, NodeReason};
+use api_types::nodeop::{NodeOpSpec, NodeReason, should_retry};
 
 use super::*;
 
@@ -481,6 +481,26 @@ fn late_node_changes_message_and_starts_no_rollback() {
     assert_eq!(fixture.reconcile(), "");
     let entry = &fixture.status().node_statuses["b"];
     assert_eq!(entry.message.as_deref(), Some("It is back."));
+}
+
+#[test]
+fn rollback_by_hand_reaches_status() {
+    let mut fixture = failed("image: i", B_FAILED);
+    fixture.reconcile();
+    let left = B_FAILED
+        .replace("internal: {", "internal: {hasLeftImage: true, ")
+        .replace("Roll it back.", "It is back.");
+    fixture.report(FAILED, &left);
+    assert_eq!(fixture.reconcile(), "");
+    let nodes = &fixture.status().node_statuses;
+    assert!(
+        nodes["b"]
+            .message
+            .as_ref()
+            .unwrap()
+            .ends_with("It is back.")
+    );
+    assert!(!should_retry(nodes, None));
 }
 
 /// Returns an upgrade that has completed with `i` and with `bad`, and fails on its return to `i`.
