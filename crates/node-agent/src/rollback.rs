@@ -171,7 +171,10 @@ fn preflight(
     if boot.state != BootState::Passive
         && let Some(missing) = passive_boot::missing_extensions(host)
     {
-        let next_step = format!("{} Then run kubectl kairos rollback.", missing.next_step);
+        let next_step = format!(
+            "{} Then run kubectl kairos rollback, and set spec.image to a working image.",
+            missing.next_step
+        );
         return Err(failure(missing.cause, &next_step));
     }
     Ok(Exit::SILENT)

@@ -126,6 +126,7 @@ fn extension_of_active_slot_stops_rollback() {
         node.enable("extensions/passive/linux-firmware-amdgpu.sysext.raw");
         let rejection = node.run("preflight").unwrap_err();
         assert!(rejection.contains(command), "{rejection}");
+        assert!(rejection.contains("to a working image"), "{rejection}");
         node.write("proc/cmdline", PASSIVE);
         assert_eq!(node.run("preflight"), Ok(String::new()));
     }
