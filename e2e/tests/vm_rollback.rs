@@ -45,8 +45,14 @@ pub(crate) async fn rollback_restores_application(fixture: &mut Fixture, running
     let entry = fixture.upgrade(&upgrade).await.unwrap();
     fixture.times.end("rollbackOnFailure");
     assert_eq!(entry.reason, Some(NodeReason::WorkloadsNotReady));
-    let expected = format!("previous image. It runs {}.", fixture.reported(running));
-    assert!(entry.message.unwrap().contains(&expected));
+    let expected = format!("previous image. It runs {}", fixture.reported(running));
+    let message = entry.message.unwrap();
+    // A digest follows if an upgrade has installed that image.
+    let (_, rest) = message.split_once(&expected).unwrap();
+    assert!(
+        rest.starts_with(". ") || rest.starts_with("@sha256:"),
+        "{message}"
+    );
     wait_for_application(fixture).await;
     fixture.kubectl("delete deployment search").await.unwrap();
 }

@@ -9,6 +9,7 @@ use api_types::names::{ENV_NODE_IS_UNVERIFIED, ENV_NODE_ROLE};
 use kairos_host::boot::{Boot, BootState};
 use kairos_host::boot_loader::{self, BootLoader, Slot, grub};
 use kairos_host::commands::Commands;
+use kairos_host::digest;
 use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 
@@ -23,6 +24,9 @@ use crate::upgrade::watchdog;
 
 /// The directories of the node in which commands are searched.
 const NODE_PATH: [&str; 4] = ["usr/sbin", "usr/bin", "sbin", "bin"];
+
+/// Length of `sha256:` and twelve digits.
+const SHORT_DIGEST_LENGTH: usize = 19;
 
 const USE_CONSOLE: &str = "Choose the entry Kairos (fallback) at the console of the node.";
 const UPGRADE: &str = "Upgrade the node to a working image.";
@@ -105,13 +109,24 @@ fn run_step(args: &RollbackArgs, container: &Container<'_>) -> Result<Exit, Exit
             }
             let warning = verify_components(container, &host)?;
             let text = "The node runs its previous image, and boots it until the next upgrade.";
-            let version = Release::read(&host)?.full_version();
+            let version = describe_system(&host)?;
             Ok(Exit::success(StepResult {
                 warning,
                 ..StepResult::new(UpgradeCode::RolledBack, text).with_version(version.as_deref())
             }))
         }
     }
+}
+
+/// Returns the version of the running system, with the start of its digest if that is recorded.
+/// Rebuilds of an image share one version.
+fn describe_system(host: &HostRoot) -> anyhow::Result<Option<String>> {
+    let version = Release::read(host)?.full_version();
+    let digest = digest::read(host).unwrap_or_default();
+    Ok(version.map(|version| match digest {
+        Some(digest) => format!("{version}@{digest:.SHORT_DIGEST_LENGTH$}"),
+        None => version,
+    }))
 }
 
 /// Fails unless the node still has the image that was installed for this request, and a previous

@@ -243,6 +243,19 @@ fn verify_requires_previous_image() {
     );
 }
 
+#[test]
+fn verification_tells_rebuilds_apart() {
+    let node = Node::upgraded();
+    node.write("proc/cmdline", PASSIVE);
+    node.write("etc/kairos-release", "KAIROS_VERSION=v1\n");
+    node.write("etc/kairos-image-digest", "sha256:0123456789abcdef\n");
+    let message = node.run("verify").unwrap();
+    assert!(
+        message.starts_with("RolledBack v1@sha256:0123456789ab; "),
+        "{message}"
+    );
+}
+
 /// Returns each failure of a rollback, with its situation.
 pub(crate) fn failures() -> Vec<(&'static str, String)> {
     type Change = fn(&Node);
