@@ -101,16 +101,14 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         Err(error) => Some(control_plane::unchecked_warning(&error)),
     };
     if !wait_for_network(target) {
-        let cause = format!(
-            "{new} booted, but no gateway answers. If this lasts, the node falls back to {} \
-             automatically.",
+        // The controller replaces the next step if it knows the time of the fallback.
+        let next_step = format!(
+            "If this lasts, the node falls back to {} automatically. If the gateway was down, \
+             retry. Otherwise set spec.image to a working image.",
             watchdog::previous_version(target)
         );
-        return failure(
-            UpgradeCode::NoNetwork,
-            &cause,
-            "If the gateway was down, retry. Otherwise set spec.image to a working image.",
-        );
+        let cause = format!("{new} booted, but no gateway answers.");
+        return failure(UpgradeCode::NoNetwork, &cause, &next_step);
     }
     let success = |text| {
         Ok(Exit::success(StepResult {
