@@ -1,8 +1,11 @@
 //! What the rollback watchdog does with a node that has failed, in the node's status.
 
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::names::ANNOTATION_PENDING_VERIFICATION;
 
@@ -31,6 +34,16 @@ pub enum FallbackPhase {
 }
 
 impl NodeFallback {
+    /// Reads the pending fallback of a failed node from its annotation, which outlives the upgrade.
+    pub fn from_node(node: &Node) -> Option<Self> {
+        let value = node.annotations().get(ANNOTATION_PENDING_VERIFICATION)?;
+        let value: Value = serde_json::from_str(value).ok()?;
+        Some(Self {
+            phase: FallbackPhase::Pending,
+            time: Time::deserialize(&value.get("fallback")?["time"]).ok(),
+        })
+    }
+
     /// Returns the state of the fallback and how to cancel it, for the message of the failure.
     pub fn describe(&self, node: &str) -> String {
         let keep = format!(

@@ -158,5 +158,6 @@ async fn print_overview(connection: &Connection, scope: Scope) -> anyhow::Result
     let nodes = nodes?;
     print(&overview::versions(&nodes, wrap))?;
     print(&overview::next_boots(&nodes))?;
+    print(&overview::fallbacks(&nodes))?;
     first_error.map_or(Ok(ExitCode::SUCCESS), Err)
 }

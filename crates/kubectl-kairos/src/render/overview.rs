@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api_types::next_boot::NextBoot;
+use api_types::nodeop::NodeFallback;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -105,9 +106,28 @@ pub(crate) fn next_boots(nodes: &[Node]) -> Vec<String> {
         .collect()
 }
 
+/// Returns a warning for each node that is going to fall back, even if its upgrade is gone.
+pub(crate) fn fallbacks(nodes: &[Node]) -> Vec<String> {
+    nodes
+        .iter()
+        .filter_map(|node| {
+            let name = node.name_any();
+            let fallback = NodeFallback::from_node(node)?.describe(&name);
+            let uncordon = if is_cordoned(node) {
+                " Uncordoning the node cancels the fallback too."
+            } else {
+                ""
+            };
+            Some(Severity::Warning.paint(&format!("{name}: {fallback}{uncordon}")))
+        })
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use api_types::names::{ANNOTATION_NEXT_BOOT, LABEL_NODEOPUPGRADE};
+    use api_types::names::{
+        ANNOTATION_NEXT_BOOT, ANNOTATION_PENDING_VERIFICATION, LABEL_NODEOPUPGRADE,
+    };
     use serde_json::json;
 
     use super::*;
@@ -174,5 +194,23 @@ mod tests {
             .get_or_insert_default();
         let lines = plain(&next_boots(&nodes));
         assert!(lines.starts_with("b boots os:v2 next"), "{lines}");
+    }
+
+    #[test]
+    fn pending_fallback_is_named() {
+        let failed = json!({"fallback": {"time": "2027-01-02T03:04:05Z"}});
+        let nodes = [("in-progress", json!({})), ("b", failed)].map(|(name, pending)| {
+            let mut node = cluster_node(name, "v1").1;
+            node.spec.get_or_insert_default().unschedulable = Some(true);
+            node.annotations_mut().insert(
+                ANNOTATION_PENDING_VERIFICATION.to_owned(),
+                pending.to_string(),
+            );
+            node
+        });
+        let text = plain(&fallbacks(&nodes));
+        let expected = "b: The node falls back to its previous image at about 2027-01-02 03:04";
+        assert!(text.starts_with(expected), "{text}");
+        assert!(text.ends_with("cancels the fallback too."), "{text}");
     }
 }

@@ -3,7 +3,7 @@
 use api_types::agent::Step;
 use api_types::detection::ANNOTATION_DETECTED;
 use api_types::names::ANNOTATION_PENDING_VERIFICATION;
-use api_types::nodeop::should_retry;
+use api_types::nodeop::{NodeFallback, should_retry};
 use api_types::rollback::RollbackScope;
 
 use super::*;
@@ -89,6 +89,17 @@ async fn rollback_by_hand_ends_advice_to_retry() {
         assert!(message.ends_with(expected), "{message}");
         assert!(!message.contains("cordoned"), "{message}");
     }
+}
+
+// The plugin reads the annotation with code of its own.
+#[tokio::test(start_paused = true)]
+async fn annotation_shows_same_fallback_as_status() {
+    let world = unverified().await;
+    let pending = mark(&world, "a", ANNOTATION_PENDING_VERIFICATION);
+    let node = json!({"metadata": {"annotations": {ANNOTATION_PENDING_VERIFICATION: pending}}});
+    let fallback = NodeFallback::from_node(&parse(&node)).unwrap();
+    assert!(fallback.time.is_some());
+    assert_eq!(Some(fallback), world.entry("a").fallback);
 }
 
 /// Returns an upgrade in which `a` has not come back from its reboot.
