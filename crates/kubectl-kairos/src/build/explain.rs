@@ -27,25 +27,28 @@ pub(crate) fn explain(
     server: &str,
     namespace: &str,
 ) -> anyhow::Error {
+    // The message of a webhook or a policy may end with a period.
+    let cause = error.to_string();
+    let cause = cause.trim_end_matches('.');
     let Some(status) = error.status() else {
         return anyhow!(
-            "{error}. Check that {server} is reachable, or choose another cluster with --context \
+            "{cause}. Check that {server} is reachable, or choose another cluster with --context \
              or --kubeconfig."
         );
     };
     match ErrorKind::from_status(status) {
         ErrorKind::Unauthorized => {
-            anyhow!("{error}. Log in again, or choose another user with --user or --context.")
+            anyhow!("{cause}. Log in again, or choose another user with --user or --context.")
         }
         ErrorKind::Forbidden => {
-            Inaccessible(format!("{error}. {}", permissions.remedy(namespace))).into()
+            Inaccessible(format!("{cause}. {}", permissions.remedy(namespace))).into()
         }
         ErrorKind::NotFound if !is_missing_object(status) => Inaccessible(format!(
-            "{error}. Install kairos-operator in this cluster first."
+            "{cause}. Install kairos-operator in this cluster first."
         ))
         .into(),
         _ if status.is_already_exists() => {
-            anyhow!("{error}. Choose another name with --name, or delete the object first.")
+            anyhow!("{cause}. Choose another name with --name, or delete the object first.")
         }
         _ if status.is_conflict() => Conflict(error.to_string()).into(),
         _ => anyhow!("{error}"),
@@ -134,5 +137,12 @@ mod tests {
         assert!(taken.contains("--name"), "{taken}");
         let changed = explained(&rejected(409, "Conflict", "a has been modified", "a"));
         assert!(!changed.contains("--name"), "{changed}");
+    }
+
+    #[test]
+    fn period_of_cause_is_not_repeated() {
+        let message = explained(&rejected(403, "Forbidden", "Ask the platform team.", ""));
+        assert!(message.contains("platform team. "), "{message}");
+        assert!(!message.contains(".."), "{message}");
     }
 }
