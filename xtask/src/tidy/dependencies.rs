@@ -12,6 +12,8 @@ const WIRE_NAMES: &str = "api-types";
 const FAKE_API_SERVER: &str = "fake-apiserver";
 /// The model of a cluster. It knows only the API, and only its tests depend on controllers.
 const MODEL: &str = "cluster-model";
+/// The packages that consist of tests of several controllers. They belong to no layer.
+const TEST_PACKAGES: [&str; 2] = ["contracts", "isolation"];
 
 /// A package below `crates/`, and the packages of this workspace in any section of its Cargo.toml.
 #[derive(Debug)]
@@ -26,6 +28,7 @@ pub(super) fn layers(workspace: &Workspace) -> Vec<Layer> {
     workspace
         .packages
         .iter()
+        .filter(|package| !TEST_PACKAGES.contains(&package.name.as_str()))
         .map(|package| Layer {
             name: package.name.to_string(),
             manifest: workspace.relative(&package.manifest_path),

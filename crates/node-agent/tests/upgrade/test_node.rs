@@ -333,7 +333,7 @@ impl TestNode {
         }
     }
 
-    /// `e2e/contracts` has a test with the environment that the nodeop-controller really sets.
+    /// `crates/dev/contracts` tests the environment that the nodeop-controller really sets.
     fn environment(&self) -> Vec<(OsString, OsString)> {
         let path = format!(
             "{}:{}",
