@@ -24,8 +24,8 @@ pub(crate) const OLD: &str = "v4.0.3";
 pub(crate) const BAD: &str = "v4.1.2";
 pub(crate) const FIXED: &str = "v4.1.3";
 
-const MANIFEST: &str = "cat e2e/src/bin/demo/upgrade.yaml";
-const UPGRADE: &str = "kubectl apply -f e2e/src/bin/demo/upgrade.yaml";
+const MANIFEST: &str = "cat e2e/demo/upgrade.yaml";
+const UPGRADE: &str = "kubectl apply -f e2e/demo/upgrade.yaml";
 const WATCH: &str = "kubectl kairos status kairos --watch";
 
 /// Returns the image of a release. The registry of the nodes has a stand-in under this name.
@@ -134,7 +134,7 @@ fn check_nodes(nodes: &RealNodes, expected: [(&str, usize); 3]) -> anyhow::Resul
 /// If this fails, run `cargo xtask demo --record docs/demo.svg`.
 #[test]
 fn recording_shows_demo_within_25_seconds() {
-    let svg = include_str!("../../../../docs/demo.svg");
+    let svg = include_str!("../../docs/demo.svg");
     let (failure, repair) = svg.split_once(&upgrade_command(FIXED)).unwrap();
     for part in [UPGRADE, WATCH, "default/web", "Rolling back", "rolled back"] {
         assert!(failure.contains(part), "{part}");

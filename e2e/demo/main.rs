@@ -26,17 +26,17 @@ use shell::{Shell, directory_of, heading};
 use story::{release, upgrade_command};
 
 const INSTALL: &str = "helm install kairos-operator charts/kairos-operator --create-namespace \
-    -f e2e/src/bin/demo/values.yaml -n kairos-operator --wait > /dev/null";
+    -f e2e/demo/values.yaml -n kairos-operator --wait > /dev/null";
 const ENABLE_BUILDS: &str = "helm upgrade kairos-operator charts/kairos-operator \
     -n kairos-operator --reuse-values --set artifact.enabled=true > /dev/null";
-const WORKLOADS: &str = "kubectl apply -f e2e/src/bin/demo/workloads";
+const WORKLOADS: &str = "kubectl apply -f e2e/demo/workloads";
 /// The boot state is the last label that a node receives.
 const LABELED: &str = "kubectl wait node --all \
     --for jsonpath='{.metadata.labels.kairos\\.io/boot-state}'=active --timeout 3m";
 const LABELED_AGAIN: &str = "kubectl wait node --all \
     --for jsonpath='{.metadata.labels.kairos\\.io/release}'=v4.1.3 --timeout 3m";
 const NODES: &str = "kubectl get nodes -L kairos.io/release,kairos.io/boot-state";
-const BUILD: &str = "kubectl apply -f e2e/src/bin/demo/osartifact.yaml";
+const BUILD: &str = "kubectl apply -f e2e/demo/osartifact.yaml";
 const BUILT: &str = "kubectl wait osartifact/demo --for condition=Finished --timeout 5m";
 const ARTIFACT: &str = "kubectl get osartifact demo";
 const DOWNLOAD: &str = "kubectl kairos download demo demo.iso";
