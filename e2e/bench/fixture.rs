@@ -28,7 +28,7 @@ pub(crate) const SECOND_BOOT: &str = "second-boot";
 /// The boot ID with which every node starts, so that recorded reboot Pods fit another cluster.
 const FIRST_BOOT: &str = "first-boot";
 /// With these stages, Pods of Jobs succeed after 300 ms.
-const STAGES: &str = include_str!("../tests/kwok_nodeop/stages.yaml");
+const STAGES: &str = include_str!("../tests/kwok/kwok_nodeop/stages.yaml");
 const CONTROLLER: &str = "nodeop-controller";
 /// Label of the nodes, with the value `selected` or `spare`.
 const ROLE_LABEL: &str = "bench";

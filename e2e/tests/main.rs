@@ -1,9 +1,9 @@
 //! The tests that start a cluster. They are one binary, because separate ones would each compile
 //! the same generic code of kube and serde again.
 //!
-//! Each module below is a *test file* for `cargo xtask test`, which runs it in a process of its
-//! own. A cluster that the tests of a file share therefore stops when the file ends. The prefix of
-//! the name selects the suite, see `xtask/src/suites.rs`.
+//! Each directory is a suite, and each module in it is a *test file* for `cargo xtask test`, which
+//! runs it in a process of its own. A cluster that the tests of a file share therefore stops when
+//! the file ends. `--only` selects a file by its name, so no two files may have the same one.
 
 #![allow(
     clippy::expect_used,
@@ -12,34 +12,45 @@
     reason = "a test ends at the first surprise"
 )]
 
-mod api_recipes;
-mod api_server;
-mod artifact_build;
-mod chart_cluster;
-mod chart_documents;
-mod chart_render;
-mod cluster;
-mod kairos_build;
-mod kwok_artifact;
-mod kwok_bench;
-mod kwok_crash;
-mod kwok_labeller;
-mod kwok_nodeop;
-mod kwok_reference;
-mod kwok_tenants;
-mod node_agent;
-mod node_control_plane;
-mod node_kairos;
-mod node_labeller;
-mod node_network;
-mod node_nodeop;
-mod node_reboot;
-mod node_release;
-mod node_single;
-mod node_untrusted;
-mod node_upgrade;
-mod observe_controllers;
-mod vm_rollback;
-mod vm_trusted_boot;
-mod vm_upgrade;
-mod vm_watchdog;
+mod api {
+    mod api_recipes;
+    mod api_server;
+    mod chart_cluster;
+    mod chart_documents;
+    mod chart_render;
+    mod cluster;
+}
+
+mod kwok {
+    mod kwok_artifact;
+    mod kwok_bench;
+    mod kwok_crash;
+    mod kwok_labeller;
+    mod kwok_nodeop;
+    mod kwok_reference;
+    mod kwok_tenants;
+    mod observe_controllers;
+}
+
+mod nodes {
+    mod artifact_build;
+    mod kairos_build;
+    mod node_agent;
+    mod node_control_plane;
+    mod node_kairos;
+    mod node_labeller;
+    mod node_network;
+    mod node_nodeop;
+    mod node_reboot;
+    mod node_release;
+    mod node_single;
+    mod node_untrusted;
+    mod node_upgrade;
+}
+
+mod vm {
+    mod vm_rollback;
+    mod vm_trusted_boot;
+    mod vm_upgrade;
+    mod vm_watchdog;
+}

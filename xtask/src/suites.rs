@@ -1,6 +1,6 @@
-//! Assigns test files to the six suites, by their names.
+//! Assigns test files to the six suites, by their packages and directories.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use anyhow::Context as _;
 use assets::requirements::Requirement;
@@ -28,20 +28,15 @@ pub(crate) enum Suite {
 
 /// The package of the tests that start a cluster, and the name of its only test binary.
 pub(crate) const E2E: &str = "e2e";
-/// The root module of that binary. Each of its submodules counts as a test file.
+/// The root module of that binary, with a module for each suite and a submodule for each test file.
 const E2E_ROOT: &str = include_str!("../../e2e/tests/main.rs");
 
-/// The prefixes of the test files in `e2e/tests`.
-const PREFIXES: [(&str, Suite); 9] = [
-    ("api_", Suite::Api),
-    ("chart_", Suite::Api),
-    ("cluster", Suite::Api),
-    ("kwok_", Suite::Kwok),
-    ("observe_", Suite::Kwok),
-    ("node_", Suite::Nodes),
-    ("artifact_", Suite::Nodes),
-    ("kairos_", Suite::Nodes),
-    ("vm_", Suite::Vm),
+/// The directories in `e2e/tests` that have test files.
+const DIRECTORIES: [(&str, Suite); 4] = [
+    ("api", Suite::Api),
+    ("kwok", Suite::Kwok),
+    ("nodes", Suite::Nodes),
+    ("vm", Suite::Vm),
 ];
 
 /// The test files that run only if `--only` names them, because they are slow or need large tools.
@@ -106,18 +101,10 @@ impl Suite {
     pub(crate) fn needs_real_nodes(self) -> bool {
         matches!(self, Self::Nodes | Self::Vm)
     }
-
-    /// Returns the suite of a file in `e2e/tests`, or `None` if no suite matches its name.
-    fn for_e2e_file(name: &str) -> Option<Self> {
-        PREFIXES
-            .into_iter()
-            .find(|(prefix, _)| name.starts_with(prefix))
-            .map(|(_, suite)| suite)
-    }
 }
 
 /// Tests that run together, and have one row in the report: an integration test of a crate, a
-/// module of `e2e/tests`, or one of [`UNIT`], [`HARNESS`] and [`IGNORED`].
+/// module in `e2e/tests/SUITE`, or one of [`UNIT`], [`HARNESS`] and [`IGNORED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TestFile<'a> {
     pub(crate) suite: Suite,
@@ -165,33 +152,44 @@ pub(crate) fn files<'a>(
 
 /// Returns a finding for each test file in `e2e/tests` that no run would include.
 pub(crate) fn unreachable_files(workspace: &Workspace) -> anyhow::Result<Vec<String>> {
-    let failed = "failed to list e2e/tests";
-    let mut findings = Vec::new();
-    for entry in fs::read_dir(workspace.root.join("e2e/tests")).context(failed)? {
-        let path = entry.context(failed)?.path();
-        let is_module = path.extension().is_some_and(|extension| extension == "rs")
-            || path.join("mod.rs").exists()
-            || path.join("main.rs").exists();
-        let name = path.file_stem().unwrap_or_default().to_string_lossy();
-        if is_module && name != "main" {
-            findings.extend(check_reachable(&name));
+    let tests = workspace.root.join("e2e/tests");
+    let mut findings: Vec<String> = modules_in(&tests)?
+        .iter()
+        .filter(|name| *name != "main")
+        .map(|name| format!("e2e/tests/{name}: move this file to the directory of its suite"))
+        .collect();
+    for (directory, _) in DIRECTORIES {
+        for name in modules_in(&tests.join(directory))? {
+            findings.extend(check_reachable(directory, &name));
         }
     }
     Ok(findings)
 }
 
-fn check_reachable(name: &str) -> Option<String> {
-    let remedy = if !e2e_modules().any(|module| module == name) {
-        format!("add `mod {name};` to e2e/tests/main.rs")
-    } else if Suite::for_e2e_file(name).is_none() {
-        let prefixes = PREFIXES.map(|(prefix, _)| prefix).join(", ");
-        format!("start its name with one of {prefixes}")
-    } else {
-        return None;
-    };
-    Some(format!(
-        "e2e/tests/{name}: no suite runs this file; {remedy}"
-    ))
+fn modules_in(directory: &Path) -> anyhow::Result<Vec<String>> {
+    let failed = || format!("failed to list {}", directory.display());
+    let mut modules = Vec::new();
+    for entry in fs::read_dir(directory).with_context(failed)? {
+        let path = entry.with_context(failed)?.path();
+        if path.extension().is_some_and(|extension| extension == "rs")
+            || path.join("mod.rs").exists()
+            || path.join("main.rs").exists()
+        {
+            let name = path.file_stem().unwrap_or_default();
+            modules.push(name.to_string_lossy().into_owned());
+        }
+    }
+    Ok(modules)
+}
+
+fn check_reachable(directory: &str, name: &str) -> Option<String> {
+    let is_declared = declared_in(directory).any(|module| module == name);
+    (!is_declared).then(|| {
+        format!(
+            "e2e/tests/{directory}/{name}: no suite runs this file; \
+             add `mod {name};` to `mod {directory}` in e2e/tests/main.rs"
+        )
+    })
 }
 
 /// Returns the suite and the name of each test file, except for the unit tests.
@@ -209,23 +207,43 @@ fn tests(workspace: &Workspace) -> impl Iterator<Item = (Suite, &str)> {
             };
             targets(package, TargetKind::Test).map(move |test| (suite, test))
         })
-        .chain(e2e_modules().filter_map(|name| Some((Suite::for_e2e_file(name)?, name))))
+        .chain(e2e_files())
 }
 
-fn e2e_modules<'a>() -> impl Iterator<Item = &'a str> {
+fn e2e_files<'a>() -> impl Iterator<Item = (Suite, &'a str)> {
+    DIRECTORIES
+        .into_iter()
+        .flat_map(|(directory, suite)| declared_in(directory).map(move |name| (suite, name)))
+}
+
+/// Returns the test files that [`E2E_ROOT`] declares in the module of this directory.
+fn declared_in<'a>(directory: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let header = format!("mod {directory} {{");
     E2E_ROOT
         .lines()
-        .filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'))
+        .skip_while(move |line| *line != header)
+        .take_while(|line| *line != "}")
+        .filter_map(|line| line.trim_start().strip_prefix("mod ")?.strip_suffix(';'))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
     fn undeclared_file_is_unreachable() {
-        assert_eq!(check_reachable("node_reboot"), None);
-        let finding = check_reachable("node_forgotten").unwrap();
+        assert_eq!(check_reachable("nodes", "node_reboot"), None);
+        assert!(check_reachable("kwok", "node_reboot").is_some());
+        let finding = check_reachable("nodes", "node_forgotten").unwrap();
         assert!(finding.contains("add `mod node_forgotten;`"), "{finding}");
+    }
+
+    #[test]
+    fn every_module_has_suite_and_unique_name() {
+        let names: BTreeSet<&str> = e2e_files().map(|(_, name)| name).collect();
+        let declarations = E2E_ROOT.lines().filter(|line| line.ends_with(';'));
+        assert_eq!(names.len(), declarations.count());
     }
 }

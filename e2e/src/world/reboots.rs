@@ -9,7 +9,7 @@ use super::World;
 use crate::objects;
 
 /// The simulator leaves the status of a node with this annotation alone, see
-/// `e2e/tests/kwok_nodeop/stages.yaml`.
+/// `e2e/tests/kwok/kwok_nodeop/stages.yaml`.
 const DOWN: &str = "test/down";
 
 impl World<NodeOp> {

@@ -1,4 +1,4 @@
-//! Checks the text of the alerts. `e2e/tests/observe_controllers` checks when they fire.
+//! Checks the text of the alerts. `e2e/tests/kwok/observe_controllers` checks when they fire.
 
 use std::collections::BTreeMap;
 

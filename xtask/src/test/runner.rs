@@ -65,7 +65,7 @@ impl<'a> Plan<'a> {
             .collect();
         list.lines()
             .filter_map(|line| line.strip_suffix(": test"))
-            .filter(|test| test.split("::").next() == Some(file.name))
+            .filter(|test| test.split("::").nth(1) == Some(file.name))
             .filter(|test| !skipped.iter().any(|text| test.contains(text)))
             .collect()
     }
@@ -278,8 +278,8 @@ mod tests {
 
     #[test]
     fn file_has_only_tests_of_its_module() {
-        let list = "chart_cluster::installs: test\ncluster::starts: test\n\
-                    cluster::tools::real_agent_runs: test\ncluster_two::starts: test\n\n\
+        let list = "api::chart_cluster::installs: test\napi::cluster::starts: test\n\
+                    api::cluster::tools::real_agent_runs: test\napi::cluster_two::starts: test\n\n\
                     4 tests, 0 benchmarks\n";
         let file = TestFile {
             suite: Suite::Api,
@@ -287,7 +287,10 @@ mod tests {
         };
         assert_eq!(
             plan(None, Vec::new()).tests_in(file, list),
-            ["cluster::starts", "cluster::tools::real_agent_runs"]
+            [
+                "api::cluster::starts",
+                "api::cluster::tools::real_agent_runs"
+            ]
         );
         let opt_in = OptIn {
             binary: "kairos-agent",
@@ -296,7 +299,7 @@ mod tests {
         };
         assert_eq!(
             plan(None, vec![&opt_in]).tests_in(file, list),
-            ["cluster::starts"]
+            ["api::cluster::starts"]
         );
     }
 

@@ -1,6 +1,6 @@
 //! What an administrator would do without the operator: `kubectl drain --ignore-daemonsets
 //! --delete-emptydir-data`, a reboot and an uncordon, node by node, each time waiting until the
-//! workloads are back. `e2e/tests/kwok_reference` compares this with the real kubectl.
+//! workloads are back. `e2e/tests/kwok/kwok_reference` compares this with the real kubectl.
 
 use std::collections::BTreeSet;
 
