@@ -7,4 +7,3 @@ pub(crate) mod manifest;
 pub(crate) mod rbac;
 pub(crate) mod selector;
 pub(crate) mod tags;
-pub(crate) mod versions;

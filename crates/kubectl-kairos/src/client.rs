@@ -1,8 +1,7 @@
 //! Requests to the API server and to registries: timeouts, lookup, polling, logs and watching.
 //!
-//! This module may depend on every other module except `commands`.
+//! This module may depend on every other module except `updater` and `commands`.
 
-pub(crate) mod approval;
 pub(crate) mod connection;
 pub(crate) mod find;
 pub(crate) mod follow;

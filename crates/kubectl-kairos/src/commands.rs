@@ -41,7 +41,7 @@ mod tests {
             status::PERMISSIONS,
             upgrade::PERMISSIONS,
             upgrade::from_build::PERMISSIONS,
-            upgrade::latest::PERMISSIONS,
+            crate::updater::PERMISSIONS,
             upgrade::PREVIEW_PERMISSIONS,
         ];
         let needed: BTreeSet<String> = all

@@ -5,7 +5,7 @@
 //!
 //! `cli` parses the command line, `completion` completes it, and each module in `commands`
 //! implements one subcommand. The other directories are layers, and each one uses only those before
-//! it: `output`, `state`, `build`, `render`, `client`.
+//! it: `output`, `state`, `build`, `render`, `client`, `updater`.
 
 use std::io::ErrorKind;
 use std::process::ExitCode;
@@ -25,6 +25,7 @@ mod render;
 mod state;
 #[cfg(test)]
 mod testing;
+mod updater;
 
 /// Parses the command line of this process and runs the subcommand. Errors go to stderr.
 pub async fn run() -> ExitCode {

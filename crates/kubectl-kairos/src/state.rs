@@ -10,4 +10,3 @@ pub(crate) mod inventory;
 pub(crate) mod object;
 pub(crate) mod operation;
 pub(crate) mod pace;
-pub(crate) mod updates;

@@ -10,14 +10,14 @@ use kube::ResourceExt as _;
 
 use crate::build::rbac::Permissions;
 use crate::build::tags::{HADRON, PUBLISHER, System};
-use crate::build::versions::{self, Reading};
-use crate::client::approval::{approved_version, unknown_approval};
 use crate::client::connection::Connection;
 use crate::client::registry::Registry;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::{note, print};
 use crate::output::text::table;
 use crate::render::summary::abbreviate_names;
+use crate::updater::approval::{approved_version, unknown_approval};
+use crate::updater::versions::{self, Reading};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {

@@ -12,7 +12,7 @@ use crate::flags::ConnectionFlags;
 use crate::output::terminal::{note, print};
 use crate::state::gitops;
 use crate::state::operation::{Kind, Operation};
-use crate::state::updates::UpdateRecord;
+use crate::updater::record::UpdateRecord;
 
 /// RBAC permissions of both commands.
 pub(crate) const PERMISSIONS: Permissions = Permissions {

@@ -2,7 +2,6 @@
 
 mod edit;
 pub(crate) mod from_build;
-pub(crate) mod latest;
 mod others;
 
 use std::process::ExitCode;
@@ -40,9 +39,8 @@ use crate::render::progress::Verbosity;
 use crate::state::gitops;
 use crate::state::object::ObjectKind;
 use crate::state::operation::{Kind, Operation};
-use crate::state::updates::UpdateRecord;
-
-use latest::{Action, LatestFlags};
+use crate::updater::record::UpdateRecord;
+use crate::updater::{self, Action, LatestFlags};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -242,7 +240,7 @@ pub(crate) async fn run(
     let permissions = if arguments.preview {
         PREVIEW_PERMISSIONS
     } else if arguments.is_latest() {
-        latest::PERMISSIONS
+        updater::PERMISSIONS
     } else {
         PERMISSIONS
     };
@@ -332,7 +330,7 @@ async fn update(
     }
     let selector = &edit::edited_spec(&upgrade.spec, &requested)["nodeSelector"];
     let now = Timestamp::now();
-    let plan = latest::plan(
+    let plan = updater::plan(
         connection,
         &arguments.latest,
         upgrade,
@@ -356,7 +354,7 @@ async fn update(
         Action::Pause if is_trial => report("would be paused")?,
         Action::Retry => {
             patch["metadata"]["annotations"][ANNOTATION_RETRY_NODES] = json!(retry::value(upgrade));
-            latest::patch_unless_changed(connection, upgrade, patch).await?;
+            updater::patch_unless_changed(connection, upgrade, patch).await?;
             report("retried")?;
             if !arguments.detach {
                 return watch(connection, KIND, upgrade.name()).await;
@@ -364,7 +362,7 @@ async fn update(
         }
         Action::Pause => {
             patch["spec"] = json!({"paused": true});
-            latest::patch_unless_changed(connection, upgrade, patch).await?;
+            updater::patch_unless_changed(connection, upgrade, patch).await?;
             report("paused")?;
         }
         Action::Set(image) | Action::Resume(image) => {
@@ -411,7 +409,7 @@ async fn edit_upgrade(
             if let Some(record) = record {
                 let metadata = json!({"annotations": record.annotations()});
                 let patch = json!({"metadata": metadata, "spec": patch});
-                latest::patch_unless_changed(connection, upgrade, patch).await?;
+                updater::patch_unless_changed(connection, upgrade, patch).await?;
             } else {
                 let patch = json!({"metadata": {"uid": upgrade.metadata.uid}, "spec": patch});
                 connection.patch(upgrade, &patch).await?;

@@ -22,9 +22,9 @@ use api_types::nodeopupgrade::{HistoryEntry, UpgradePhase, UpgradeResult};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::conditions;
 
+use super::record::{UpdateRecord, short_name};
 use crate::output::text::duration;
 use crate::state::operation::Operation;
-use crate::state::updates::{UpdateRecord, short_name};
 
 /// Time from a failure on unchanged nodes until the next attempt.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_hours(24);

@@ -1,10 +1,13 @@
-//! `kubectl kairos upgrade --latest`: finds the next image. The command may run unattended, so it
-//! fails whenever further updates need an administrator.
+//! The updater, `kubectl kairos upgrade --latest`: finds the next image. The command may run
+//! unattended, so it fails whenever further updates need an administrator.
 
+pub(crate) mod approval;
 mod choose;
 mod plan;
+pub(crate) mod record;
 #[cfg(test)]
 mod tests;
+pub(crate) mod versions;
 
 use std::path::PathBuf;
 
@@ -17,17 +20,17 @@ use serde_json::{Value, json};
 use crate::build::explain::Conflict;
 use crate::build::rbac::Permissions;
 use crate::build::tags::Version;
-use crate::build::versions::{self, Reading};
-use crate::client::approval::{approved_version, unknown_approval};
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::registry::Registry;
 use crate::render::summary;
 use crate::state::operation::Operation;
 
+use approval::{approved_version, unknown_approval};
 use choose::{Channel, EndOfSeries, split_image};
-pub(super) use plan::{Action, Plan};
+pub(crate) use plan::{Action, Plan};
 use plan::{Lookup, Offer, Stage, Tried};
+use versions::Reading;
 
 /// RBAC permissions of the command with `--latest`.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -45,13 +48,13 @@ const MAX_ALIASES: usize = 100;
 
 /// `--latest`, and where it looks for images.
 #[derive(Debug, clap::Args)]
-pub(super) struct LatestFlags {
+pub(crate) struct LatestFlags {
     /// Instead of IMAGE, give an existing upgrade the release that follows its image: the highest
     /// tag with the same major and Kubernetes minor version, or the current digest of a tag such as
     /// stable. With osartifact/NAME, that build is the release. An upgrade that is in progress or
     /// needs repair is left alone, and no image is set twice.
     #[arg(long)]
-    pub(super) latest: bool,
+    pub(crate) latest: bool,
     /// With --latest, the registry and path to query. Prefix it with http:// if it has no TLS.
     /// Defaults to that of spec.image, which keeps its repository in any case.
     #[arg(long, value_name = "REGISTRY", conflicts_with = "image")]
@@ -63,7 +66,7 @@ pub(super) struct LatestFlags {
 
 impl LatestFlags {
     /// Returns the flags that say how to reach the registry, as command-line arguments.
-    pub(super) fn registry_args(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn registry_args(&self) -> impl Iterator<Item = &str> {
         let ca_file = self.ca_file.as_ref().and_then(|path| path.to_str());
         [
             ("--registry", self.registry.as_deref()),
@@ -84,7 +87,7 @@ impl LatestFlags {
 
 /// Decides what to do with an upgrade, and gives `note` the lines that say how its tag was read.
 /// With the image of a `build`, the registry is not asked.
-pub(super) async fn plan(
+pub(crate) async fn plan(
     connection: &Connection,
     flags: &LatestFlags,
     upgrade: &Operation,
@@ -359,7 +362,7 @@ fn proposed_image(found: &anyhow::Result<Offer>) -> Option<&str> {
 
 /// Applies a merge patch, unless the upgrade was edited, or has started or failed, since it was
 /// read.
-pub(super) async fn patch_unless_changed(
+pub(crate) async fn patch_unless_changed(
     connection: &Connection,
     read: &Operation,
     mut patch: Value,

@@ -7,9 +7,9 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use serde_json::json;
 
+use super::record::UpdateRecord;
 use super::*;
 use crate::build::tags::tests::node;
-use crate::state::updates::UpdateRecord;
 use crate::testing::{self, at, operation};
 
 const MIRROR: &str = "mirror.example.com:5000/quay/kairos/hadron";

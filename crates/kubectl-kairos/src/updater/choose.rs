@@ -10,9 +10,9 @@ use kube::ResourceExt as _;
 use serde_json::Value;
 
 use super::plan::{Offer, Tried};
+use super::versions::{self, Reading, VersionTag};
 use crate::build::selector;
 use crate::build::tags::{HADRON, PUBLISHER, Release, System, Version, variant_start};
-use crate::build::versions::{self, Reading, VersionTag};
 use crate::render::summary::abbreviate_names;
 use crate::state::inventory::kairos_version;
 
