@@ -20,7 +20,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::build::rbac::rule;
+    use crate::request::rbac::rule;
 
     /// The chart's ClusterRole for users.
     const USER_ROLE: &str =

@@ -5,7 +5,7 @@
 //!
 //! `cli` parses the command line, `completion` completes it, and each module in `commands`
 //! implements one subcommand. The other directories are layers, and each one uses only those before
-//! it: `output`, `state`, `build`, `render`, `client`, `updater`.
+//! it: `output`, `state`, `request`, `render`, `client`, `updater`.
 
 use std::io::ErrorKind;
 use std::process::ExitCode;
@@ -14,7 +14,6 @@ use clap::Parser as _;
 use cli::{Cli, Command};
 use commands::pause::Action;
 
-mod build;
 mod cli;
 mod client;
 mod commands;
@@ -22,6 +21,7 @@ mod completion;
 mod flags;
 mod output;
 mod render;
+mod request;
 mod state;
 #[cfg(test)]
 mod testing;

@@ -17,13 +17,13 @@ use k8s_openapi::jiff::Timestamp;
 use oci_client::Reference;
 use serde_json::{Value, json};
 
-use crate::build::explain::Conflict;
-use crate::build::rbac::Permissions;
-use crate::build::tags::Version;
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::registry::Registry;
 use crate::render::summary;
+use crate::request::explain::Conflict;
+use crate::request::rbac::Permissions;
+use crate::request::tags::Version;
 use crate::state::operation::Operation;
 
 use approval::{approved_version, unknown_approval};

@@ -5,7 +5,7 @@ use clap::Parser;
 use operator_runtime::args::RuntimeArgs;
 use operator_runtime::namespaces::Namespaces;
 
-use crate::build::BuildSettings;
+use crate::objects::BuildSettings;
 
 /// Carries out NodeOpUpgrades: creates one NodeOp for each, and shows its progress in the status.
 #[derive(Clone, Debug, Parser)]

@@ -5,8 +5,8 @@ use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::Store;
 use operator_runtime::api::Requests;
 
-use crate::build::BuildSettings;
 use crate::metrics::Metrics;
+use crate::objects::BuildSettings;
 use crate::summaries::{Summaries, WatchedUpgrade};
 
 /// The state that all reconciles share.

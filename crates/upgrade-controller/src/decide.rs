@@ -34,7 +34,7 @@ use request::{accept, follows_new_nodes, updated_spec};
 pub(crate) use request::{is_finished, needs_new_node_op, yields_to_later_upgrades};
 pub(crate) use restore::record_end;
 
-use crate::build::node_op::node_op;
+use crate::objects::node_op::node_op;
 use crate::status::{self, is_terminal};
 
 /// If a NodeOp has no status after this long, the nodeop-controller is considered missing.

@@ -8,7 +8,7 @@
 //! API server, and then runs these stages, repeating them while there are requests to send:
 //!
 //! 1. `observe` reads the NodeOp, and the other upgrades if one of them may take precedence.
-//! 2. `decide` computes a plan without I/O. It uses [`build`] for the NodeOp and `status` for the
+//! 2. `decide` computes a plan without I/O. It uses [`objects`] for the NodeOp and `status` for the
 //!    new status.
 //! 3. `act` creates, patches or deletes the NodeOp, if the plan is a request.
 //! 4. Otherwise the status is written, and its transitions are logged, counted in `metrics` and
@@ -27,12 +27,12 @@
 
 mod act;
 pub mod args;
-pub mod build;
 mod context;
 pub mod controller;
 mod decide;
 mod metrics;
 mod node_result;
+pub mod objects;
 mod observe;
 mod reconcile;
 mod status;

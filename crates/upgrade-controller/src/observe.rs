@@ -7,9 +7,9 @@ use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::stored::{self, Stored};
 
-use crate::build::node_op::{recovery_name, rollback_name};
 use crate::context::Context;
 use crate::decide::{Precedence, needs_new_node_op, yields_to_later_upgrades};
+use crate::objects::node_op::{recovery_name, rollback_name};
 use crate::summaries::WatchedUpgrade;
 
 /// The objects that a decision depends on, besides the upgrade.

@@ -4,7 +4,7 @@ use api_types::nodeop::NodeOpStatus;
 use api_types::nodeopupgrade::NodeOpUpgrade;
 use k8s_openapi::jiff::Timestamp;
 
-use crate::build::BuildSettings;
+use crate::objects::BuildSettings;
 
 impl Default for BuildSettings {
     fn default() -> Self {

@@ -30,7 +30,7 @@ fn operation() -> (NodeOp, BuildSettings) {
     let upgrade: NodeOpUpgrade = serde_json::from_value(upgrade).unwrap();
     let flags =
         upgrade_controller::args::Args::parse_from(["upgrade", "--agent-image", AGENT_IMAGE]);
-    let node_op = upgrade_controller::build::node_op::node_op(&upgrade, &flags.settings);
+    let node_op = upgrade_controller::objects::node_op::node_op(&upgrade, &flags.settings);
     let flags = nodeop_controller::args::Args::parse_from(["nodeop", "--agent-image=updated"]);
     (node_op, flags.settings)
 }

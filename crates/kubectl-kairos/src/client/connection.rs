@@ -17,10 +17,10 @@ use operator_runtime::client::{Clients, configuration, deadline};
 use operator_runtime::{shutdown, untrusted};
 use serde_json::Value;
 
-use crate::build::explain::{explain, is_missing_object, may_have_succeeded};
-use crate::build::rbac::Permissions;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
+use crate::request::explain::{explain, is_missing_object, may_have_succeeded};
+use crate::request::rbac::Permissions;
 use crate::state::object::ObjectKind;
 use crate::state::operation::Operation;
 

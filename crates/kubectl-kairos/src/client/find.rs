@@ -8,8 +8,8 @@ use kube::api::{DynamicObject, ListParams, ObjectList, ObjectMeta, Request};
 use kube::{Api, ResourceExt as _};
 use operator_runtime::untrusted;
 
-use crate::build::explain::Inaccessible;
 use crate::client::connection::Connection;
+use crate::request::explain::Inaccessible;
 use crate::state::controller::{Controller, Installation, may_restart_controllers};
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind, Scope};

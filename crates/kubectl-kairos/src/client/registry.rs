@@ -17,8 +17,8 @@ use oci_client::{Client, Reference};
 use operator_runtime::names::truncate;
 use tokio::time::timeout;
 
-use crate::build::tags::PUBLISHER;
 use crate::output::text::one_line;
+use crate::request::tags::PUBLISHER;
 
 /// Timeout of one request, including authentication.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -7,12 +7,12 @@ use api_types::nodeopupgrade::UpgradePhase;
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 
-use crate::build::explain::Inaccessible;
-use crate::build::rbac::Permissions;
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
+use crate::request::explain::Inaccessible;
+use crate::request::rbac::Permissions;
 use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::{Kind, Operation};
 

@@ -16,11 +16,11 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use tokio::process::Command;
 
-use crate::build::rbac::Permissions;
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::{note, print};
+use crate::request::rbac::Permissions;
 use crate::state::artifact::Artifact;
 use crate::state::object::{Object, ObjectKind};
 

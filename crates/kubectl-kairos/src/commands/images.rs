@@ -8,14 +8,14 @@ use anyhow::ensure;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 
-use crate::build::rbac::Permissions;
-use crate::build::tags::{HADRON, PUBLISHER, System};
 use crate::client::connection::Connection;
 use crate::client::registry::Registry;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::{note, print};
 use crate::output::text::table;
 use crate::render::summary::abbreviate_names;
+use crate::request::rbac::Permissions;
+use crate::request::tags::{HADRON, PUBLISHER, System};
 use crate::updater::approval::{approved_version, unknown_approval};
 use crate::updater::versions::{self, Reading};
 
@@ -168,8 +168,8 @@ pub(crate) async fn run(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build::tags::tests::node;
     use crate::client::registry::tests::registry;
+    use crate::request::tags::tests::node;
 
     #[tokio::test]
     async fn search_finds_newest_images_per_system() {

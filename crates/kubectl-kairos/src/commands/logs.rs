@@ -7,7 +7,6 @@ use anyhow::{bail, ensure};
 use futures::channel::mpsc;
 use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _};
 
-use crate::build::rbac::Permissions;
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::follow::Poller;
@@ -16,6 +15,7 @@ use crate::client::upgrades;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
 use crate::render::progress::artifact_changes;
+use crate::request::rbac::Permissions;
 use crate::state::object::{Object, ObjectKind};
 
 /// RBAC permissions of the command.

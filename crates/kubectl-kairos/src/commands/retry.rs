@@ -16,13 +16,13 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use crate::build::manifest::manifest;
-use crate::build::rbac::Permissions;
 use crate::client::find;
 use crate::client::upgrades::{self, Subject};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal;
 use crate::render::summary::abbreviate_names;
+use crate::request::manifest::manifest;
+use crate::request::rbac::Permissions;
 use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::{Kind, Operation};
 use crate::state::{drift, gitops};

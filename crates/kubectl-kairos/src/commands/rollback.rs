@@ -16,13 +16,13 @@ use operator_runtime::merge_patch::difference;
 use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
-use crate::build::manifest::manifest;
-use crate::build::rbac::Permissions;
-use crate::build::tags::uses_trusted_boot;
 use crate::client::connection::Connection;
 use crate::client::watch::watch;
 use crate::flags::{ConnectionFlags, DryRunFlags};
 use crate::output::terminal;
+use crate::request::manifest::manifest;
+use crate::request::rbac::Permissions;
+use crate::request::tags::uses_trusted_boot;
 use crate::state::inventory::{has_control_plane_label, is_ready};
 use crate::state::object::ObjectKind;
 use crate::state::operation::Kind;

@@ -11,9 +11,6 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
-use crate::build::manifest::{manifest, upgrade_drain_options};
-use crate::build::rbac::Permissions;
-use crate::build::selector;
 use crate::client::connection::Connection;
 use crate::client::follow::Follower;
 use crate::client::pod_logs::{self, Mode};
@@ -23,6 +20,9 @@ use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
 use crate::output::terminal::{note, paragraph};
 use crate::render::progress::Verbosity;
 use crate::render::summary::groups;
+use crate::request::manifest::{manifest, upgrade_drain_options};
+use crate::request::rbac::Permissions;
+use crate::request::selector;
 use crate::state::object::{ObjectKind, Scope};
 use crate::state::operation::Kind;
 

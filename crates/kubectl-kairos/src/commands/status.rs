@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use k8s_openapi::jiff::Timestamp;
 
-use crate::build::rbac::Permissions;
 use crate::client::connection::Connection;
 use crate::client::find::{self, Listing};
 use crate::client::follow::CONTROLLER_DELAY;
@@ -15,6 +14,7 @@ use crate::output::terminal::{self, note, print};
 use crate::output::text::Wrap;
 use crate::render::view::{self, Viewport};
 use crate::render::{overview, summary};
+use crate::request::rbac::Permissions;
 use crate::state::controller::Controller;
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind, Scope};

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use anyhow::Context as _;
 
-use crate::build::tags::{Version, parse_version};
 use crate::client::registry::{Refusal, Registry};
+use crate::request::tags::{Version, parse_version};
 
 const REPOSITORY: &str = "kairos-init";
 /// Maximum number of versions whose digest is compared with that of `latest`.

@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use super::plan::{Offer, Tried};
 use super::versions::{self, Reading, VersionTag};
-use crate::build::selector;
-use crate::build::tags::{HADRON, PUBLISHER, Release, System, Version, variant_start};
 use crate::render::summary::abbreviate_names;
+use crate::request::selector;
+use crate::request::tags::{HADRON, PUBLISHER, Release, System, Version, variant_start};
 use crate::state::inventory::kairos_version;
 
 /// The first version of Kairos that is published as Hadron.

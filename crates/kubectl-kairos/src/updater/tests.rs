@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::record::UpdateRecord;
 use super::*;
-use crate::build::tags::tests::node;
+use crate::request::tags::tests::node;
 use crate::testing::{self, at, operation};
 
 const MIRROR: &str = "mirror.example.com:5000/quay/kairos/hadron";

@@ -13,7 +13,7 @@
 
 use std::ops::Range;
 
-use crate::build::tags::{Release, Version, variant_start};
+use crate::request::tags::{Release, Version, variant_start};
 
 /// The words that precede the Kubernetes version.
 const KUBERNETES_NAMES: [&str; 6] = ["k3s", "k0s", "rke2", "k8s", "kubeadm", "kubernetes"];

@@ -22,7 +22,7 @@ use crate::rollout::{status, validate, windows};
 use crate::state::blocker::Blocker;
 use crate::state::entry::{has_preflight, has_started};
 use crate::state::observed::{JobResult, job_result};
-use crate::workloads::recovery::recovered_nodes;
+use crate::workloads::healed_nodes::recovered_nodes;
 
 /// Returns the closed gates that follow from the spec and the time, the most important one first.
 /// Records when the next window opens.

@@ -15,7 +15,7 @@ use super::plan::{
 };
 use super::recovery;
 use super::request::{pending_retry, updated_spec};
-use crate::build;
+use crate::objects;
 use crate::status::{self, is_terminal};
 
 /// Returns the request to record if replacing the NodeOps would forget a failure.
@@ -125,7 +125,7 @@ fn halt(observed: &Observed<'_>, node_op: Option<&NodeOp>) -> Option<Action> {
     }
     let node_op =
         node_op.filter(|node_op| is_running(node_op) || node_op.spec.rollout.include_new_nodes)?;
-    let desired = build::node_op::node_op(observed.upgrade, observed.settings);
+    let desired = objects::node_op::node_op(observed.upgrade, observed.settings);
     let mut spec = updated_spec(observed.upgrade, node_op, desired.spec);
     // Do not use `Action::stop` here. It leaves a node that waits for its reboot cordoned for the
     // next NodeOp, which does not exist until a retry.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::precedence::Precedence;
 use super::request::needs_new_node_op;
-use crate::build::BuildSettings;
+use crate::objects::BuildSettings;
 use crate::status;
 
 /// Interval at which to check whether a terminating NodeOp is gone.

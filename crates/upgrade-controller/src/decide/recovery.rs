@@ -20,7 +20,7 @@ use super::plan::{
     is_replaced, reported, stop, waiting,
 };
 use super::request::updated_spec;
-use crate::build::node_op::{recovery_name, recovery_node_op, recovery_spec};
+use crate::objects::node_op::{recovery_name, recovery_node_op, recovery_spec};
 use crate::status;
 
 /// Continues an upgrade of both systems. `active` is the first NodeOp. `status` and `then` are the

@@ -25,7 +25,7 @@ use super::plan::{
     reported, waiting,
 };
 use super::request::requests_late_rollback;
-use crate::build::node_op::{rollback_name, rollback_node_op, updated_rollback_spec};
+use crate::objects::node_op::{rollback_name, rollback_node_op, updated_rollback_spec};
 use crate::status::{self, may_have_booted_image};
 
 /// Continues an upgrade whose request needs no new NodeOp. `status` and `then` are the result that

@@ -6,7 +6,7 @@ use operator_runtime::conditions;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::build::BuildSettings;
+use crate::objects::BuildSettings;
 use crate::testing::{at, node_op_status, upgrade};
 
 mod digest;
@@ -104,7 +104,7 @@ impl Fixture {
     fn stored(&mut self, name: &str) -> (&mut Option<NodeOp>, &'static str) {
         if name == self.upgrade.name_any() {
             (&mut self.node_op, "")
-        } else if name == crate::build::node_op::rollback_name(&self.upgrade) {
+        } else if name == crate::objects::node_op::rollback_name(&self.upgrade) {
             (&mut self.rollback_op, " rollback")
         } else {
             (&mut self.recovery_op, " recovery")

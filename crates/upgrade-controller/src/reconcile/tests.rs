@@ -7,8 +7,8 @@ use prometheus_client::registry::Registry;
 use serde_json::json;
 
 use super::*;
-use crate::build::BuildSettings;
 use crate::metrics::Metrics;
+use crate::objects::BuildSettings;
 use crate::summaries::Summaries;
 use crate::testing::{at, upgrade};
 
@@ -281,7 +281,7 @@ async fn restored_upgrade_replaces_orphaned_node_ops() {
     let upgrade = upgrade("image: v1");
     let mut fixture = Fixture::with(std::slice::from_ref(&upgrade));
     let restored = ["to-v2", "to-v2-recovery-12345"].map(|name| {
-        let mut node_op = crate::build::node_op::node_op(&upgrade, &BuildSettings::default());
+        let mut node_op = crate::objects::node_op::node_op(&upgrade, &BuildSettings::default());
         node_op.metadata.name = Some(name.to_owned());
         node_op.metadata.uid = Some(name.to_owned());
         node_op.metadata.owner_references = None;

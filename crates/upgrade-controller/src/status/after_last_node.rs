@@ -63,8 +63,8 @@ fn has_started_recovery(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build::BuildSettings;
-    use crate::build::node_op::node_op;
+    use crate::objects::BuildSettings;
+    use crate::objects::node_op::node_op;
     use crate::testing::upgrade;
 
     #[test]

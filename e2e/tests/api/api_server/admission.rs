@@ -11,7 +11,7 @@ use kube::Api;
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use serde_json::{Value, json};
-use upgrade_controller::build::node_op::rollback_node_op;
+use upgrade_controller::objects::node_op::rollback_node_op;
 
 const POLICY: &str = include_str!("../../../../deploy/policies/admission-policy.yaml");
 const OPERATIONS: &str = "kairos-operations";

@@ -57,7 +57,7 @@ pub(super) fn manifest(artifact: &Artifact, image: &str) -> anyhow::Result<Value
         },
         "volumeMounts": [{"name": volume.name, "mountPath": MOUNT_PATH, "readOnly": true}],
     });
-    Ok(crate::build::manifest::manifest::<Pod>(json!({
+    Ok(crate::request::manifest::manifest::<Pod>(json!({
         "metadata": {
             "generateName": DOWNLOAD_POD,
             "ownerReferences": typed.owner_ref(&()).map(|owner| [owner]),

@@ -7,9 +7,9 @@ use kube::api::DynamicObject;
 use serde_json::Value;
 
 use super::UpgradeArguments;
-use crate::build::selector;
 use crate::client::connection::Connection;
 use crate::client::{find, upgrades};
+use crate::request::selector;
 use crate::state::gitops;
 use crate::state::object::Scope;
 use crate::state::operation::Kind;

@@ -31,7 +31,7 @@ use crate::workloads::before_command::DrainState;
 use crate::workloads::claim::{self, Ending};
 use crate::workloads::fail_nodes::{Afterward, StepVerdict};
 use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::{pdb_lock, recovery, replacements, shortfall};
+use crate::workloads::{healed_nodes, pdb_lock, replacements, shortfall};
 
 /// Maximum number of precondition checks in one call. A claim is followed by another check, and may
 /// hit a conflict.
@@ -312,7 +312,7 @@ async fn claim_first(
     let spec = &pass.node_op.spec;
     let name = node.name_any();
     let mut checks = spec.rollout.health_checks.as_slice();
-    if !checks.is_empty() && recovery::skips_health_checks(pass, node).await? {
+    if !checks.is_empty() && healed_nodes::skips_health_checks(pass, node).await? {
         checks = &[];
     }
     match context.health.result(&context.requests, checks).await {

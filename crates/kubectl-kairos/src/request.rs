@@ -1,4 +1,5 @@
-//! Builds manifests, selectors, image tags, RBAC rules and the remedies for API errors. Pure.
+//! What belongs to a request: manifests, selectors, image tags, the RBAC rules that it needs, and
+//! the remedy if it fails. Pure.
 //!
 //! This module may depend on `output::text`.
 
