@@ -470,7 +470,7 @@ mod tests {
 
     #[test]
     fn containerfile_has_same_images_and_compiler() {
-        let containerfile = include_str!("../../../Containerfile");
+        let containerfile = include_str!("../../Containerfile");
         for image in contents::for_workspace(&Workspace::load().unwrap()) {
             let name = &image.name;
             let sources: Vec<String> = image
@@ -484,7 +484,7 @@ mod tests {
             );
             assert!(containerfile.contains(&stage), "{stage}");
         }
-        let (_, channel) = include_str!("../../../rust-toolchain.toml")
+        let (_, channel) = include_str!("../../rust-toolchain.toml")
             .split_once("channel = \"")
             .unwrap();
         let version = channel.split('"').next().unwrap();
