@@ -26,11 +26,11 @@ mod temp_namespace;
 
 pub use audit::{Audit, AuditEvent};
 pub use builder::Builder;
-pub use control_plane::ControlPlane;
+pub use control_plane::{ControlPlane, SIMULATED_ANNOTATION};
 pub use http_proxy::serve as serve_http_proxy;
 pub use members::{Member, Members};
 pub use running::Cluster;
-pub use simulated::{SIMULATED_ANNOTATION, simulated_node};
+pub use simulated::simulated_node;
 pub use temp_namespace::TempNamespace;
 
 pub use crate::dumps::dump_directory;

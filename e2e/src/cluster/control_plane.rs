@@ -18,6 +18,9 @@ use crate::wait::TIMEOUT;
 /// Timeout for this library's requests to the API server.
 pub(super) const REQUEST: Duration = Duration::from_mins(2);
 
+/// Annotation that marks a Node as simulated, with the value `fake`.
+pub const SIMULATED_ANNOTATION: &str = "kwok.x-k8s.io/node";
+
 /// Name of the audit log in the cluster's directory. `run.sh` also reads it.
 pub(super) const AUDIT_LOG: &str = "audit.jsonl";
 
@@ -232,12 +235,11 @@ impl Launcher<'_> {
         let Some(binary) = &self.binaries.kwok else {
             return Ok(());
         };
-        let annotation = super::SIMULATED_ANNOTATION;
         let mut arguments = vec![
             "--kubeconfig=kwok.kubeconfig".to_owned(),
             "--config=stages.yaml".to_owned(),
             // Only nodes with the annotation, so that kwok leaves real nodes alone.
-            format!("--manage-nodes-with-annotation-selector={annotation}=fake"),
+            format!("--manage-nodes-with-annotation-selector={SIMULATED_ANNOTATION}=fake"),
         ];
         let path = self.supervisor.directory().join("stages.yaml");
         fs::write(&path, stages).with_context(|| format!("failed to write {}", path.display()))?;

@@ -10,12 +10,9 @@ use kube::api::{ListParams, ObjectMeta, PostParams};
 use kube::{Api, Client};
 use tokio::time::{sleep, timeout};
 
-use super::control_plane::REQUEST;
+use super::control_plane::{REQUEST, SIMULATED_ANNOTATION};
 use super::identities::random_text;
 use crate::wait::TIMEOUT;
-
-/// Annotation that marks a Node as simulated, with the value `fake`.
-pub const SIMULATED_ANNOTATION: &str = "kwok.x-k8s.io/node";
 
 /// Returns a simulated worker with this name, the labels that a kubelet would set, and a boot ID of
 /// its own. Change the worker as needed.
