@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, bail};
 
 use crate::assets::{self, Tool};
+use crate::command::{Run as _, RunAsync as _};
 use crate::images::Store;
 use crate::operator::{self, NAMESPACE};
 
@@ -56,7 +57,7 @@ pub async fn install(kubeconfig: &Path, images: &Store, values: &[&str]) -> anyh
         let reference = format!("{registry}/{name}:{}", env!("CARGO_PKG_VERSION"));
         images.put(&reference, operator::controller_image(name)?)?;
     }
-    let output = tokio::process::Command::from(helm(&kubeconfig.with_file_name("helm"))?)
+    tokio::process::Command::from(helm(&kubeconfig.with_file_name("helm"))?)
         .args(["upgrade", "--install", "kairos-operator"])
         .arg(directory())
         .arg(format!("--kubeconfig={}", kubeconfig.display()))
@@ -65,14 +66,9 @@ pub async fn install(kubeconfig: &Path, images: &Store, values: &[&str]) -> anyh
         .args(values)
         .args(["--create-namespace", "--wait", "--timeout=15m"])
         .kill_on_drop(true)
-        .output()
+        .run()
         .await
-        .context("failed to start helm")?;
-    let cause = String::from_utf8_lossy(&output.stderr);
-    ensure!(
-        output.status.success(),
-        "failed to install the chart: {cause}"
-    );
+        .context("failed to install the chart")?;
     Ok(())
 }
 
@@ -85,14 +81,7 @@ pub fn template(arguments: &[&str]) -> anyhow::Result<String> {
         .arg(directory())
         .args(["--namespace", NAMESPACE])
         .args(arguments)
-        .output()
-        .context("failed to start helm")?;
-    if !output.status.success() {
-        bail!(
-            "failed to render the chart: {}",
-            String::from_utf8_lossy(&output.stderr).trim()
-        );
-    }
+        .run()?;
     String::from_utf8(output.stdout).context("the rendered chart is not UTF-8")
 }
 

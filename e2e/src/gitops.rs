@@ -15,6 +15,7 @@ use tokio::process::Command;
 use tokio::task::spawn_blocking;
 
 use crate::assets::{self, Tool};
+use crate::command::RunAsync as _;
 use crate::world::World;
 use crate::{chart, wait};
 
@@ -141,7 +142,7 @@ async fn argo_cd(object: &str) -> String {
         .arg("--argocd-cm-path")
         .arg(chart::root().join("deploy/examples/argo-cd-health.yaml"))
         .env("HOME", directory.path());
-    let output = output(command).await;
+    let output = command.read().await.unwrap();
     let health = output
         .lines()
         .find_map(|line| line.strip_prefix("STATUS: "));
@@ -154,16 +155,10 @@ pub async fn flux(object: &str) -> String {
     fs::write(&file, object).unwrap();
     let mut command = command(Tool::Kstatus).await;
     command.stdin(File::open(&file).unwrap());
-    output(command).await.trim().to_owned()
+    command.read().await.unwrap().trim().to_owned()
 }
 
 async fn command(tool: Tool) -> Command {
     let binary = spawn_blocking(move || assets::tool(tool)).await.unwrap();
     Command::new(binary.unwrap())
-}
-
-async fn output(mut command: Command) -> String {
-    let output = command.output().await.unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
 }

@@ -4,6 +4,7 @@
 //! - [`chart`]: renders the Helm chart, and the kustomize components from it.
 //! - [`client`]: a Kubernetes client that never repeats a create.
 //! - [`cluster`]: the control plane, simulated nodes, namespaces of tests, the audit log.
+//! - [`command`]: runs a command that must succeed.
 //! - [`supervisor`]: starts processes, and stops everything that a run started, even after a panic
 //!   or SIGKILL.
 //! - [`gitops`]: asks Argo CD and the library of Flux what they make of an object.
@@ -23,6 +24,7 @@ mod binaries;
 pub mod chart;
 pub mod client;
 pub mod cluster;
+pub mod command;
 mod dumps;
 mod forwarder;
 pub mod gitops;

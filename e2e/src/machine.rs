@@ -25,6 +25,7 @@ use tokio::time::timeout;
 
 use crate::assets::{self, Release, Tool};
 use crate::cluster::Cluster;
+use crate::command::RunAsync as _;
 use crate::images::{Image, ImageConfig, Store};
 use crate::nodes::{BootMode, Distribution, Machine, RealNodes, System};
 use crate::operator::{self, CONTROLLERS, Controller};
@@ -195,12 +196,12 @@ impl Fixture {
                 .args(arguments.split(' '))
                 .env("KUBECONFIG", self.machine.kubeconfig())
                 .kill_on_drop(true)
-                .output();
+                .read();
             let failed = || format!("kubectl {arguments} failed");
-            let output = timeout(REQUEST, running).await.with_context(failed)??;
-            let cause = String::from_utf8_lossy(&output.stderr);
-            ensure!(output.status.success(), "{}: {cause}", failed());
-            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+            timeout(REQUEST, running)
+                .await
+                .with_context(failed)?
+                .with_context(failed)
         })
         .await
     }

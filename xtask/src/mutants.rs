@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use assets::Run as _;
 
 use crate::workspace::Workspace;
 
@@ -131,15 +132,13 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
 
 /// Returns the mutants of a shard such as `0/8`, each as `path:line:column: change`.
 fn list(workspace: &Workspace, binary: &Path, shard: &str) -> anyhow::Result<Vec<String>> {
-    let output = Command::new(binary)
+    let text = Command::new(binary)
         .current_dir(&workspace.root)
         .args(["mutants", "--config", CONFIG])
         .args(["--list", "--colors=never", "--shard", shard])
         .stderr(Stdio::inherit())
-        .output()
-        .with_context(|| format!("failed to start {}", binary.display()))?;
-    ensure!(output.status.success(), "failed to list the mutants");
-    let text = String::from_utf8_lossy(&output.stdout);
+        .read()
+        .context("failed to list the mutants")?;
     Ok(text.lines().map(str::to_owned).collect())
 }
 

@@ -8,7 +8,8 @@ use std::{
     process::{Command, Stdio},
 };
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
+use assets::Run as _;
 use cargo_metadata::{MetadataCommand, Package, TargetKind};
 
 use crate::output;
@@ -152,7 +153,7 @@ impl Workspace {
 
     /// Returns the current commit, with `-dirty` if files differ from it.
     pub(crate) fn revision(&self) -> anyhow::Result<String> {
-        let output = Command::new("git")
+        let revision = Command::new("git")
             .current_dir(&self.root)
             .args([
                 "describe",
@@ -162,12 +163,8 @@ impl Workspace {
                 "--exclude=*",
             ])
             .stderr(Stdio::inherit())
-            .output()
-            .context("failed to start `git describe`: install git")?;
-        if !output.status.success() {
-            bail!("`git describe` failed: run this in a git checkout with a commit");
-        }
-        let revision = String::from_utf8(output.stdout).context("failed to read the revision")?;
+            .read()
+            .context("`git describe` failed: install git, and use a checkout with a commit")?;
         Ok(revision.trim().to_owned())
     }
 
@@ -185,11 +182,8 @@ impl Workspace {
                 "--deduplicate",
             ])
             .stderr(Stdio::inherit())
-            .output()
-            .context("failed to start `git ls-files`: install git")?;
-        if !output.status.success() {
-            bail!("`git ls-files` failed: run this in a git checkout");
-        }
+            .run()
+            .context("`git ls-files` failed: install git, and run this in a checkout")?;
         let mut files: Vec<String> = String::from_utf8(output.stdout)
             .context("a tracked file has a name that is not UTF-8: rename it")?
             .split_terminator('\0')

@@ -5,6 +5,7 @@ use std::process::Command;
 use anyhow::{Context, bail};
 
 use crate::cache::{self, cache_directory};
+use crate::command::Run as _;
 use crate::host::{installed_binary, is_root};
 use crate::progress::with_progress;
 
@@ -49,19 +50,11 @@ pub(super) fn apt_get(arguments: &[&str], packages: &str) -> anyhow::Result<()> 
     // apt does not run while another apt is running.
     let lock = cache_directory()?.join("apt.lock");
     let _lock = cache::lock(&lock, "Debian packages")?;
-    let output = Command::new("apt-get")
+    Command::new("apt-get")
         .arg("--quiet")
         .args(arguments)
         .env("DEBIAN_FRONTEND", "noninteractive")
-        .output()
-        .with_context(|| {
-            format!("failed to run apt-get: install what corresponds to {packages} by hand")
-        })?;
-    if !output.status.success() {
-        bail!(
-            "failed to install {packages} with apt-get:\n{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-    }
+        .run()
+        .with_context(|| format!("failed to install {packages}; install them by hand"))?;
     Ok(())
 }

@@ -4,10 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use sha2::{Digest, Sha256};
 
 use crate::cache::{cache_directory, find_cached, lock};
+use crate::command::Run as _;
 use crate::conda;
 use crate::progress::with_progress;
 use crate::tool::{GoPackage, NEWEST_KUBERNETES, Tool};
@@ -129,7 +130,9 @@ fn build(name: &str, mut command: Command, path: &str, binary: &Path) -> anyhow:
     let unfinished = binary.with_extension("unfinished");
     command.arg("-o").arg(&unfinished).arg(path);
     with_progress(&format!("building {name}"), || {
-        run(&mut command, &format!("build {name}"))
+        command
+            .run()
+            .with_context(|| format!("failed to build {name}"))
     })?;
     fs::rename(&unfinished, binary)
         .with_context(|| format!("failed to put {} in place", binary.display()))?;
@@ -169,21 +172,6 @@ fn is_new_enough(version: &str) -> bool {
         .strip_prefix("go1.")
         .and_then(|rest| rest.split('.').next()?.parse::<u32>().ok())
         .is_some_and(|minor| minor >= MIN_GO_MINOR)
-}
-
-/// Runs a go command and returns its output. Its messages are shown only when it fails.
-pub(super) fn run(command: &mut Command, what: &str) -> anyhow::Result<String> {
-    let output = command
-        .output()
-        .with_context(|| format!("failed to {what}: the go command did not start"))?;
-    if !output.status.success() {
-        bail!(
-            "failed to {what} ({}):\n{}",
-            output.status,
-            String::from_utf8_lossy(&output.stderr)
-        );
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use anyhow::{Context, bail};
 
 use crate::apt::has_apt;
 use crate::cache::{cache_directory, find_cached, lock};
+use crate::command::Run as _;
 use crate::debian;
 use crate::host::installed_binary;
 use crate::progress::with_progress;
@@ -91,7 +92,10 @@ fn install_rattler(directory: &Path) -> anyhow::Result<()> {
     let work = directory.with_added_extension("unfinished");
     // Left by an installation that was killed.
     fs::remove_dir_all(&work).ok();
-    let has_pip = run(python(&work)?.args(["-m", "pip", "--version"])).is_ok();
+    let has_pip = python(&work)?
+        .args(["-m", "pip", "--version"])
+        .run()
+        .is_ok();
     let root = if has_pip {
         work.join("root")
     } else if has_apt() {
@@ -100,12 +104,13 @@ fn install_rattler(directory: &Path) -> anyhow::Result<()> {
     } else {
         bail!("it needs Python 3.10 or later, and pip");
     };
-    run(python(&root)?
+    python(&root)?
         .args(["-m", "pip", "install", "--quiet", "--no-cache-dir"])
         .args(["--no-deps", "--only-binary=:all:", "--target"])
         .arg(root.join("packages"))
-        .arg(format!("py-rattler=={RATTLER_VERSION}")))
-    .context("it needs Python 3.10 or later, and access to PyPI")?;
+        .arg(format!("py-rattler=={RATTLER_VERSION}"))
+        .run()
+        .context("it needs Python 3.10 or later, and access to PyPI")?;
     fs::rename(root, directory)
         .with_context(|| format!("failed to put {} in place", directory.display()))?;
     fs::remove_dir_all(work).ok();
@@ -178,23 +183,8 @@ fn install(mut create: Command, package: &str, directory: &Path) -> anyhow::Resu
     // The binaries need only the C library of the machine.
     create
         .args(["--no-deps", package, "--prefix"])
-        .arg(directory);
-    run(&mut create).with_context(failed)
-}
-
-/// Runs a command. If it fails, the error has its output.
-fn run(command: &mut Command) -> anyhow::Result<()> {
-    let output = command
-        .output()
-        .with_context(|| format!("failed to start {}", command.get_program().display()))?;
-    if !output.status.success() {
-        let messages = [output.stdout, output.stderr].concat();
-        bail!(
-            "{} failed ({}): {}",
-            command.get_program().display(),
-            output.status,
-            String::from_utf8_lossy(&messages).trim()
-        );
-    }
+        .arg(directory)
+        .run()
+        .with_context(failed)?;
     Ok(())
 }

@@ -12,6 +12,7 @@ use anyhow::{Context, anyhow, bail};
 use tempfile::TempDir;
 
 use crate::cache::{cache_directory, find_cached, lock};
+use crate::command::Run as _;
 use crate::progress::with_progress;
 
 /// The release whose binaries run on this machine and on nodes, however old their C library is.
@@ -121,8 +122,8 @@ fn unpack(release: &str, package: &str, cache: &Path) -> anyhow::Result<()> {
             .arg(format!("--option=Dir::Cache={}", cache.display()))
             // Container images turn this index off, and each call would parse the lists again.
             .arg("--option=Dir::Cache::pkgcache=pkgcache.bin")
-            .args(arguments);
-        run(&mut apt)
+            .args(arguments)
+            .run()
     };
     if apt(&["download", package]).is_err() {
         // The lists are missing or old.
@@ -156,11 +157,12 @@ pub(super) fn unpack_with_dependencies(packages: &[&str], work: &Path) -> anyhow
         .arg("update")
         .output()
         .context("failed to run apt-get")?;
-    run(apt()
+    apt()
         .args(["install", "--download-only", "--reinstall"])
         .args(["--yes", "--no-install-recommends"])
-        .args(packages))
-    .map_err(|error| anyhow!("{}{error:#}", String::from_utf8_lossy(&update.stderr)))?;
+        .args(packages)
+        .run()
+        .map_err(|error| anyhow!("{}{error:#}", String::from_utf8_lossy(&update.stderr)))?;
     extract_archives(work)
 }
 
@@ -177,19 +179,10 @@ fn extract_archives(work: &Path) -> anyhow::Result<PathBuf> {
     }
     let unpacked = work.join("unpacked");
     for archive in &archives {
-        run(Command::new("dpkg-deb")
+        Command::new("dpkg-deb")
             .arg("--extract")
-            .args([archive, &unpacked]))?;
+            .args([archive, &unpacked])
+            .run()?;
     }
     Ok(unpacked)
-}
-
-fn run(command: &mut Command) -> anyhow::Result<()> {
-    let output = command
-        .output()
-        .with_context(|| format!("failed to run {}", command.get_program().display()))?;
-    if !output.status.success() {
-        bail!("{}", String::from_utf8_lossy(&output.stderr).trim());
-    }
-    Ok(())
 }

@@ -6,11 +6,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use sha2::{Digest, Sha256};
 
 use crate::apt::apt_install;
 use crate::cache::cache_directory;
+use crate::command::Run as _;
 
 /// Environment variable with an absolute directory or a comma-separated list of images.
 pub const KAIROS_TOOLS_VARIABLE: &str = "KAIROS_E2E_TOOLS";
@@ -140,28 +141,21 @@ pub fn copy_image(source: &str, directory: &Path) -> anyhow::Result<()> {
     // Written under a temporary name and renamed, so that a killed run never leaves a partial
     // image.
     let unfinished = tempfile::tempdir_in(cache_directory()?).with_context(failed)?;
-    let output = Command::new("skopeo")
+    Command::new("skopeo")
         .args(["--insecure-policy", "copy", "--format", "oci"])
         .args(["--dest-compress", source])
         .arg(format!("dir:{}", unfinished.path().display()))
-        .output()
+        .run()
         .with_context(failed)?;
-    if !output.status.success() {
-        let cause = String::from_utf8_lossy(&output.stderr);
-        bail!("{}: {}", failed(), cause.trim());
-    }
     fs::rename(unfinished.keep(), directory).with_context(failed)
 }
 
 fn decompress(source: &Path, target: &Path) -> anyhow::Result<()> {
     apt_install(&["zstd"])?;
-    let output = Command::new("zstd")
+    Command::new("zstd")
         .args(["--decompress", "--force", "--quiet", "-o"])
         .args([target, source])
-        .output()
-        .context("failed to run zstd")?;
-    let cause = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{}", cause.trim());
+        .run()?;
     Ok(())
 }
 

@@ -6,8 +6,9 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 
-use crate::build::{self, Module, go};
+use crate::build::{Module, go};
 use crate::cache::{cache_directory, find_cached};
+use crate::command::Run as _;
 use crate::progress::with_progress;
 use crate::tool::{KUBERNETES_VERSION, NEWEST_KUBERNETES};
 
@@ -75,7 +76,9 @@ fn parse(version: &str) -> anyhow::Result<Version> {
 fn newest(directory: &Path, minor: &str) -> anyhow::Result<String> {
     let mut command = go(directory)?;
     command.args(["list", "-m", "-versions", "k8s.io/kubernetes"]);
-    let list = build::run(&mut command, "list the versions of Kubernetes")?;
+    let list = command
+        .read()
+        .context("failed to list the versions of Kubernetes")?;
     newest_of(&list, minor).with_context(|| format!("there is no release of Kubernetes {minor}x"))
 }
 
@@ -99,7 +102,9 @@ fn generate(
         "-json",
         &format!("k8s.io/kubernetes@{version}"),
     ]);
-    let output = build::run(&mut command, &format!("download Kubernetes {version}"))?;
+    let output = command
+        .read()
+        .with_context(|| format!("failed to download Kubernetes {version}"))?;
     let answer: serde_json::Value =
         serde_json::from_str(&output).context("the go command's answer is not JSON")?;
     let path = answer["GoMod"]
@@ -116,10 +121,10 @@ fn generate(
         fs::copy(main, unfinished.path().join("main.go")).context("failed to copy main.go")?;
     }
     // The go command checks every sum against the checksum database.
-    build::run(
-        go(unfinished.path())?.args(["mod", "tidy"]),
-        &format!("pin the modules of Kubernetes {version}"),
-    )?;
+    go(unfinished.path())?
+        .args(["mod", "tidy"])
+        .run()
+        .with_context(|| format!("failed to pin the modules of Kubernetes {version}"))?;
     match fs::rename(unfinished.keep(), directory) {
         // Another process has made the same module in the meantime.
         Err(_) if directory.exists() => Ok(()),

@@ -5,9 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 
 use crate::cache::{cache_directory, lock};
+use crate::command::Run as _;
 use crate::conda;
 use crate::progress::with_progress;
 
@@ -24,7 +25,8 @@ pub fn renovate() -> anyhow::Result<Command> {
     let _lock = lock(&cache.join("renovate.lock"), "renovate")?;
     let complete = directory.join("complete");
     if !complete.exists() {
-        with_progress("installing Renovate", || install(&directory))?;
+        with_progress("installing Renovate", || install(&directory))
+            .context("failed to install Renovate")?;
         fs::write(complete, "")?;
     }
     let mut command = Command::new(directory.join("bin/node"));
@@ -37,8 +39,8 @@ fn install(directory: &Path) -> anyhow::Result<()> {
     if directory.exists() {
         fs::remove_dir_all(directory)?;
     }
-    run(create.args([NODE_JS, "--prefix"]).arg(directory))?;
-    run(Command::new(directory.join("bin/node"))
+    create.args([NODE_JS, "--prefix"]).arg(directory).run()?;
+    Command::new(directory.join("bin/node"))
         .arg(directory.join("bin/npm"))
         .args([
             "install",
@@ -48,15 +50,7 @@ fn install(directory: &Path) -> anyhow::Result<()> {
         ])
         .args(["--before", PUBLISHED_BEFORE, "--prefix"])
         .arg(directory)
-        .arg(format!("renovate@{VERSION}")))
-}
-
-fn run(command: &mut Command) -> anyhow::Result<()> {
-    let output = command.output().context("failed to install Renovate")?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(
-        output.status.success(),
-        "failed to install Renovate:\n{errors}"
-    );
+        .arg(format!("renovate@{VERSION}"))
+        .run()?;
     Ok(())
 }

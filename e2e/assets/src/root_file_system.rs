@@ -5,9 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use sha2::{Digest, Sha256};
 
+use crate::command::Run as _;
 use crate::debian;
 
 /// Debian release of nodes and images.
@@ -164,7 +165,7 @@ fn build(
     let keyring = debian::keyring()?;
     // Runs in a mount namespace of its own, because mmdebstrap mounts /proc and /sys while it
     // works.
-    let output = Command::new("setpriv")
+    Command::new("setpriv")
         .args(["--pdeathsig", "KILL", "unshare", "--mount", "--pid"])
         .args(["--fork", "--mount-proc", "--kill-child"])
         .args(["--propagation", "private", "mmdebstrap", "--quiet"])
@@ -178,15 +179,8 @@ fn build(
         // Without this line, mmdebstrap would choose the keyring of the machine.
         .arg(debian::source(release))
         .stdin(Stdio::null())
-        .output()
+        .run()
         .context("failed to run mmdebstrap")?;
-    if !output.status.success() {
-        bail!(
-            "mmdebstrap failed ({}): {}",
-            output.status,
-            String::from_utf8_lossy(&output.stderr).trim()
-        );
-    }
     Ok(())
 }
 
@@ -199,18 +193,14 @@ pub fn archive(root: &Path) -> anyhow::Result<PathBuf> {
     let failed = || format!("failed to write {}", archive.display());
     // Each process writes a file of its own and renames it. All write the same content.
     let writing = root.with_extension(format!("tar-{}", std::process::id()));
-    let output = Command::new("tar")
+    Command::new("tar")
         .args(["--create", "--xattrs", "--file"])
         .arg(&writing)
         .arg("--directory")
         .args([root, Path::new(".")])
         .stdin(Stdio::null())
-        .output()
+        .run()
         .with_context(failed)?;
-    if !output.status.success() {
-        let cause = String::from_utf8_lossy(&output.stderr);
-        bail!("{}: {}", failed(), cause.trim());
-    }
     fs::rename(&writing, &archive).with_context(failed)?;
     Ok(archive)
 }

@@ -4,13 +4,14 @@ use std::fs;
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::network::DNS_ADDRESS;
 use super::running::Cluster;
 use crate::assets::{self, Tool};
+use crate::command::RunAsync as _;
 use crate::nodes::GATEWAY;
 use crate::supervisor::Process;
 use crate::wait::TIMEOUT;
@@ -85,18 +86,11 @@ impl Cluster {
             .env("no_proxy", "*")
             .stdin(Stdio::null())
             .kill_on_drop(true)
-            .output();
+            .run();
         let output = timeout(TIMEOUT, running)
             .await
             .with_context(|| format!("{what} took more than {TIMEOUT:?}"))?
-            .with_context(|| format!("failed to start {what}"))?;
-        if !output.status.success() {
-            bail!(
-                "{what} exited with {}: {}",
-                output.status,
-                String::from_utf8_lossy(&output.stderr).trim()
-            );
-        }
+            .map_err(|error| anyhow!("{what}: {error:#}"))?;
         Ok(output.stdout)
     }
 }

@@ -7,12 +7,13 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{env, fs};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::versions::{NODE, REGISTRY};
 use crate::assets::{self, Tool};
+use crate::command::RunAsync as _;
 use crate::nodes::Machine;
 use crate::{chart, operator};
 
@@ -137,14 +138,11 @@ impl Workstation {
             .current_dir(&self.directory)
             .stdin(Stdio::null())
             .kill_on_drop(true)
-            .output();
+            .read();
         let failed = || format!("failed to run {command:?}");
-        let output = timeout(COMMAND, running).await.with_context(failed)??;
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        if !output.status.success() {
-            let cause = String::from_utf8_lossy(&output.stderr);
-            bail!("{}: {text}{}", failed(), cause.trim());
-        }
-        Ok(text)
+        timeout(COMMAND, running)
+            .await
+            .with_context(failed)?
+            .with_context(failed)
     }
 }

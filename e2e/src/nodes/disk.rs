@@ -4,8 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 
+use crate::command::Run as _;
 use crate::images::SYSTEM_INIT;
 
 /// Makes the partitions in `directory/disk`. The system on them has the files of `root`, and
@@ -26,21 +27,14 @@ pub(super) fn make(
 /// Runs a shell script in mount and PID namespaces of its own, so that nothing stays mounted when
 /// this test is killed. Blocks.
 pub(super) fn run_script(script: &Path, arguments: &[PathBuf]) -> anyhow::Result<()> {
-    let output = Command::new("setpriv")
+    Command::new("setpriv")
         .args(["--pdeathsig", "KILL", "unshare", "--mount", "--pid"])
         .args(["--fork", "--kill-child", "--propagation", "private", "sh"])
         .arg(script)
         .args(arguments)
         .stdin(Stdio::null())
-        .output()
+        .run()
         .with_context(|| format!("failed to run {}", script.display()))?;
-    if !output.status.success() {
-        bail!(
-            "{} failed: {}",
-            script.display(),
-            String::from_utf8_lossy(&output.stderr).trim()
-        );
-    }
     Ok(())
 }
 

@@ -26,6 +26,7 @@ use super::spec::NodeSpec;
 use super::start::{ControlPlane, fresh_uuid, registry_address};
 use super::trusted_boot::{self, Signing, TrustedBoot};
 use crate::assets::{self, K0S, K3S, Release, Tool, root_file_system};
+use crate::command::{Run as _, RunAsync as _};
 use crate::dumps::dump_directory;
 use crate::forwarder::forward;
 use crate::images::{self, Image, PAUSE};
@@ -393,9 +394,11 @@ impl Machine {
     ) -> anyhow::Result<Self> {
         let index = u8::try_from(MAX_NODES)?;
         let key = directory.join("ssh-key");
-        run(std::process::Command::new("ssh-keygen")
+        std::process::Command::new("ssh-keygen")
             .args(["-q", "-t", "ed25519", "-N", "", "-f"])
-            .arg(&key))?;
+            .arg(&key)
+            .stdin(Stdio::null())
+            .run()?;
         let public_key = fs::read_to_string(key.with_extension("pub"))?;
         let config = cloud_config(
             control_plane,
@@ -537,14 +540,11 @@ impl Machine {
             .arg(format!("sudo sh -c '{quoted}'"))
             .stdin(Stdio::null())
             .kill_on_drop(true)
-            .output();
-        let output = timeout(COMMAND, running).await.with_context(failed)??;
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        if !output.status.success() {
-            let cause = String::from_utf8_lossy(&output.stderr);
-            bail!("{}: {}{}", failed(), text, cause.trim());
-        }
-        Ok(text)
+            .read();
+        timeout(COMMAND, running)
+            .await
+            .with_context(failed)?
+            .with_context(failed)
     }
 
     /// Disconnects the network card. The machine still reaches the API server and the registry, as
@@ -737,18 +737,6 @@ fn k3s_config(name: &str) -> Value {
         "disable": ["coredns", "local-storage", "metrics-server", "servicelb", "traefik"],
         "cluster-cidr": ALL_PODS,
     })
-}
-
-fn run(command: &mut std::process::Command) -> anyhow::Result<()> {
-    let output = command
-        .stdin(Stdio::null())
-        .output()
-        .with_context(|| format!("failed to run {command:?}"))?;
-    if !output.status.success() {
-        let cause = String::from_utf8_lossy(&output.stderr);
-        bail!("{command:?} failed: {}", cause.trim());
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -5,7 +5,9 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
+
+use crate::command::{Run as _, RunAsync as _};
 
 /// Address of the bridge in the control plane's network namespace. It is the gateway of all nodes,
 /// and the address of the control-plane servers.
@@ -57,21 +59,13 @@ impl Cable {
     }
 
     async fn set_link(&self, state: &str) -> anyhow::Result<()> {
-        let output = tokio::process::Command::new("ip")
+        tokio::process::Command::new("ip")
             .args(["-netns", &self.control_namespace])
             .args(["link", "set", &self.port, state])
             .stdin(Stdio::null())
-            .output()
+            .run()
             .await
-            .context("failed to run ip")?;
-        if !output.status.success() {
-            bail!(
-                "failed to set {} of {} {state}: {}",
-                self.port,
-                self.control_namespace,
-                String::from_utf8_lossy(&output.stderr).trim()
-            );
-        }
+            .with_context(|| format!("failed to set {} {state}", self.port))?;
         Ok(())
     }
 }
@@ -88,16 +82,12 @@ pub(super) fn connect_machine(control_namespace: &str) -> anyhow::Result<Cable> 
         &format!("address add {here}/24 dev machine-link"),
         "link set machine-link up",
     ] {
-        let output = Command::new("ip")
+        Command::new("ip")
             .args(["-netns", control_namespace])
             .args(arguments.split(' '))
             .stdin(Stdio::null())
-            .output()
-            .context("failed to run ip")?;
-        if !output.status.success() {
-            let cause = String::from_utf8_lossy(&output.stderr);
-            bail!("ip {arguments} failed: {}", cause.trim());
-        }
+            .run()
+            .with_context(|| format!("failed to run ip {arguments}"))?;
     }
     Ok(Cable {
         control_namespace: control_namespace.to_owned(),
@@ -132,17 +122,11 @@ pub(super) fn connect(
         control_namespace: control_namespace.to_owned(),
         port: port(index),
     };
-    let output = Command::new("sh")
+    Command::new("sh")
         .arg(script)
         .args(arguments(control_namespace, node_namespace, index))
         .stdin(Stdio::null())
-        .output()
-        .context("failed to run network.sh")?;
-    if !output.status.success() {
-        bail!(
-            "failed to connect {node_namespace}: {}",
-            String::from_utf8_lossy(&output.stderr).trim()
-        );
-    }
+        .run()
+        .with_context(|| format!("failed to connect {node_namespace}"))?;
     Ok(cable)
 }

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::process::Command;
 
 use e2e::assets::{self, Tool};
+use e2e::command::Run as _;
 use e2e::port::Port;
 use e2e::supervisor::{Process, Supervisor};
 use e2e::wait::eventually;
@@ -82,20 +83,18 @@ impl Fixture {
     /// Pushes an image that differs from all others, and returns its reference with the digest.
     fn push(&self, name: &str) -> String {
         self.write("name", name);
-        run(self
-            .isolate(Command::new("tar"))
-            .args(["-cf", "layer.tar", "name"]));
+        self.isolate(Command::new("tar"))
+            .args(["-cf", "layer.tar", "name"])
+            .run()
+            .unwrap();
         let image = format!("{}/{name}", self.port.address);
-        run(self
-            .tool(Tool::Crane)
-            .args(["append", "-f", "layer.tar", "-t", &image]))
+        self.tool(Tool::Crane)
+            .args(["append", "-f", "layer.tar", "-t", &image])
+            .read()
+            .unwrap()
+            .trim()
+            .to_owned()
     }
-}
-
-fn run(command: &mut Command) -> String {
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
 /// Returns the indented block of a page that contains this text.
@@ -139,14 +138,16 @@ async fn renovate_proposes_patch_and_minor_updates() {
     fixture.write("repository/upgrades/kairos.yaml", &local(UPGRADE));
 
     let report = fixture.directory().join("report.json");
-    run(fixture
+    fixture
         .isolate(assets::renovate().unwrap())
         .current_dir(fixture.directory().join("repository"))
         .args(["--platform=local", "--report-type=file", "--report-path"])
         .arg(report)
         .env("RENOVATE_BASE_DIR", fixture.directory().join("renovate"))
         // RE2 is a native module, which would have to be compiled.
-        .env("RENOVATE_X_IGNORE_RE2", "true"));
+        .env("RENOVATE_X_IGNORE_RE2", "true")
+        .run()
+        .unwrap();
     let report: Value = serde_json::from_str(&fixture.read("report.json")).unwrap();
     let image = &report["repositories"]["local"]["packageFiles"]["regex"][0]["deps"][0];
     let updates: Value = image["updates"]
@@ -168,13 +169,17 @@ async fn kyverno_admits_only_signed_images() {
     let [signed, foreign, unsigned, built] =
         ["signed", "foreign", "unsigned", "built"].map(|name| fixture.push(name));
     for (key, image) in [("ours", &signed), ("theirs", &foreign)] {
-        run(fixture
+        fixture
             .tool(Tool::Cosign)
-            .args(["generate-key-pair", "--output-key-prefix", key]));
-        run(fixture
+            .args(["generate-key-pair", "--output-key-prefix", key])
+            .run()
+            .unwrap();
+        fixture
             .tool(Tool::Cosign)
             .args(["sign", "--yes", "--key", &format!("{key}.key"), image])
-            .args(["--use-signing-config=false", "--tlog-upload=false"]));
+            .args(["--use-signing-config=false", "--tlog-upload=false"])
+            .run()
+            .unwrap();
     }
     sign_as_the_exporter(&fixture, &built);
     let mut policy: Value = serde_saphyr::from_str(POLICY).unwrap();
@@ -263,13 +268,12 @@ fn sign_as_the_exporter(fixture: &Fixture, image: &str) {
                 .replace("$(PUSHED_IMAGE)", image)
                 .replace("/cosign/cosign.key", "ours.key")
         });
-    run(fixture.tool(Tool::Cosign).args(arguments));
+    fixture.tool(Tool::Cosign).args(arguments).run().unwrap();
     let output = fixture
         .tool(Tool::Cosign)
         .args(["verify", "--insecure-ignore-tlog", "--key=ours.pub", image])
-        .output()
+        .run()
         .unwrap();
-    assert!(output.status.success(), "{output:?}");
     let printed = String::from_utf8_lossy(&output.stderr);
     for line in block(SECURITY, "The cosign claims").lines() {
         assert!(printed.contains(line.trim()), "{printed}");

@@ -7,6 +7,7 @@ use std::{env, fs, thread};
 
 use e2e::assets::KUBERNETES_VERSION;
 use e2e::cluster::{Cluster, dump_directory};
+use e2e::command::Run as _;
 use e2e::objects;
 use e2e::supervisor::{Process, RUN_VARIABLE, Supervisor};
 use e2e::wait::eventually;
@@ -131,9 +132,8 @@ async fn failed_start_shows_log_tail() {
 #[test]
 fn demo_runs_without_real_nodes() {
     let mut demo = std::process::Command::new(e2e::operator::binary("demo").unwrap());
-    let output = demo.arg("without-root").output().unwrap();
+    let output = demo.arg("without-root").run().unwrap();
     let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8_lossy(&printed);
-    assert!(output.status.success(), "{printed}");
     assert!(printed.contains("Left out here"), "{printed}");
 }

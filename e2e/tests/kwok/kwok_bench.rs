@@ -3,15 +3,14 @@
 
 use std::process::Command;
 
+use e2e::command::Run as _;
+
 #[test]
 fn every_scenario_reports_figures() {
-    let bench = Command::new(env!("CARGO_BIN_EXE_bench"))
+    let report = Command::new(env!("CARGO_BIN_EXE_bench"))
         .arg("--tiny")
-        .output();
-    let output = bench.unwrap();
-    let report = String::from_utf8_lossy(&output.stdout);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{report}{errors}");
+        .read()
+        .unwrap();
     for (figure, count) in [
         ("times as long", 2),
         ("of them for Events", 2),

@@ -12,6 +12,7 @@ use std::thread;
 use api_types::nodeop::{NodeOp, Phase};
 use e2e::assets::{self, Tool};
 use e2e::cluster::Cluster;
+use e2e::command::Run as _;
 use e2e::nodes::NodeSpec;
 use e2e::operator::{self, CONTROLLERS, NAMESPACE, PLUGIN};
 use e2e::port::Port;
@@ -51,7 +52,7 @@ async fn released_chart_and_manifest_install_operator() {
             .args(arguments.split(' '))
             .env("KUBECONFIG", cluster.kubeconfig())
             .current_dir(here.join("files"));
-        run(&mut command);
+        block_in_place(|| command.run()).unwrap();
     };
     let helm = |arguments: &str| {
         let arguments = format!("{arguments} --namespace={NAMESPACE} --timeout=3m");
@@ -164,7 +165,8 @@ fn release(directory: &Path, registry: &str) -> String {
     }
     symlink(assets::tool(Tool::Helm).unwrap(), directory.join("helm")).unwrap();
     let path = format!("{}:{}", directory.display(), std::env::var("PATH").unwrap());
-    run(Command::new(operator::binary("xtask").unwrap())
+    let mut xtask = Command::new(operator::binary("xtask").unwrap());
+    xtask
         .args(["release", "--push", "--plain-http", "--registry", registry])
         .arg(format!("--tag=v{VERSION}"))
         .arg("--images")
@@ -174,12 +176,14 @@ fn release(directory: &Path, registry: &str) -> String {
         .env("PATH", path)
         // Under sudo, cargo is not in the PATH.
         .env("CARGO", env!("CARGO"))
-        .current_dir(chart::root()))
+        .current_dir(chart::root());
+    block_in_place(|| xtask.read()).unwrap()
 }
 
 fn pushed_architectures(reference: &str) -> Vec<String> {
     let mut crane = Command::new(assets::tool(Tool::Crane).unwrap());
-    let index = run(crane.args(["manifest", "--insecure", reference]));
+    let index =
+        block_in_place(|| crane.args(["manifest", "--insecure", reference]).read()).unwrap();
     let index: Value = serde_json::from_str(&index).unwrap();
     index["manifests"]
         .as_array()
@@ -192,12 +196,4 @@ fn pushed_architectures(reference: &str) -> Vec<String> {
                 .to_owned()
         })
         .collect()
-}
-
-/// Runs a command that must succeed, and returns its standard output.
-fn run(command: &mut Command) -> String {
-    let output = block_in_place(|| command.output()).unwrap();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {errors}");
-    String::from_utf8(output.stdout).unwrap()
 }

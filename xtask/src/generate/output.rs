@@ -3,6 +3,7 @@
 use std::process::Stdio;
 
 use anyhow::{Context, ensure};
+use assets::Run as _;
 use serde::de::DeserializeOwned;
 
 use crate::workspace::{Workspace, compile};
@@ -25,12 +26,7 @@ pub(super) fn printed_by<T: DeserializeOwned>(
         compile(&format!("compiling {binary}"), cargo)?,
         "failed to build {binary}; see the compiler errors above"
     );
-    let output = workspace
-        .binary(binary)
-        .stderr(Stdio::inherit())
-        .output()
-        .with_context(|| format!("failed to start {binary}"))?;
-    ensure!(output.status.success(), "{binary} failed, see above");
+    let output = workspace.binary(binary).stderr(Stdio::inherit()).run()?;
     serde_json::from_slice(&output.stdout)
         .with_context(|| format!("failed to read what {binary} prints"))
 }

@@ -3,6 +3,7 @@
 use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context, ensure};
+use assets::Run as _;
 use oci_image::hex_digest;
 
 use super::Platform;
@@ -65,17 +66,11 @@ pub(super) fn for_checkout(
 }
 
 fn git(root: &Path, arguments: &str) -> anyhow::Result<String> {
-    let output = Command::new("git")
+    Command::new("git")
         .current_dir(root)
         .args(arguments.split(' '))
-        .output()
-        .context("failed to start git: install it")?;
-    ensure!(
-        output.status.success(),
-        "`git {arguments}` failed: {}",
-        String::from_utf8_lossy(&output.stderr).trim()
-    );
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        .read()
+        .with_context(|| format!("failed to run `git {arguments}`"))
 }
 
 #[cfg(test)]

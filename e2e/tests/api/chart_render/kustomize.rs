@@ -6,28 +6,28 @@ use std::process::Command;
 
 use e2e::assets::{self, Tool};
 use e2e::chart;
+use e2e::command::Run as _;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-fn run(command: &mut Command) -> String {
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
-}
-
 /// Returns what `kubectl apply -k` would apply.
 fn build(target: &str) -> String {
-    run(Command::new(assets::tool(Tool::Kubectl).unwrap()).args(["kustomize", target]))
+    Command::new(assets::tool(Tool::Kubectl).unwrap())
+        .args(["kustomize", target])
+        .read()
+        .unwrap()
 }
 
 /// Copies the directory from the working tree, including uncommitted changes.
 fn copy() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     let deploy = chart::root().join("deploy");
-    run(Command::new("cp")
+    Command::new("cp")
         .arg("-r")
         .arg(deploy)
-        .arg(directory.path()));
+        .arg(directory.path())
+        .run()
+        .unwrap();
     directory
 }
 
@@ -42,7 +42,7 @@ fn git_url_matches_checkout() {
         "-c user.name=test -c user.email=test@example.com commit --quiet --message=deploy",
     ] {
         let mut git = Command::new("git");
-        run(git.args(["-C", root]).args(args.split(' ')));
+        git.args(["-C", root]).args(args.split(' ')).run().unwrap();
     }
     let from_url = build(&format!("file://{root}//deploy/default?ref=main"));
     assert!(from_url == build(&format!("{root}/deploy/default")));

@@ -8,6 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use e2e::chart::{self, CONTROLLERS};
+use e2e::command::Run as _;
 use serde_json::Value;
 
 /// Returns the argument for a file in which each value differs from the default of the chart.
@@ -87,15 +88,13 @@ fn notes_name_version_of_images() {
         ("9.0.0-rc.1", "9.0.0-rc.1"),
     ] {
         // `helm template` does not print the notes.
-        let output = chart::helm(home.path())
+        let printed = chart::helm(home.path())
             .unwrap()
             .args(["install", "--dry-run=client", "kairos-operator"])
             .arg(chart::directory())
             .arg(format!("--set=crds.install=false,image.tag={tag}"))
-            .output()
+            .read()
             .unwrap();
-        assert!(output.status.success(), "{output:?}");
-        let printed = String::from_utf8(output.stdout).unwrap();
         let (_, notes) = printed.split_once("NOTES:\n").unwrap();
         let start = format!("kairos-operator {expected} is installed.");
         assert!(notes.starts_with(&start), "{notes}");
@@ -172,9 +171,7 @@ fn helm_lint_reports_no_problem() {
         helm.args(["lint", "--strict"])
             .arg(chart::directory())
             .args(values);
-        let output = helm.output().unwrap();
-        let text = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success(), "{text}");
+        let text = helm.read().unwrap();
         assert!(!text.contains("[WARNING]"), "{text}");
         assert!(!text.contains("icon is recommended"), "{text}");
     }

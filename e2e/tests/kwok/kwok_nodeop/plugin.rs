@@ -7,6 +7,7 @@ use api_types::nodeop::{NodeOp, NodeStep};
 use api_types::nodeopupgrade::UpgradePhase;
 use api_types::{NodeOpUpgrade, OSArtifact};
 use e2e::assets::{self, Tool};
+use e2e::command::RunAsync as _;
 use e2e::objects;
 use e2e::operator;
 use e2e::wait::{TIMEOUT, eventually};
@@ -228,10 +229,8 @@ async fn watch_on_terminal(world: &World, variables: &str) -> String {
         .env_remove("NO_COLOR")
         .stdin(Stdio::null())
         .kill_on_drop(true)
-        .output();
-    let output = timeout(TIMEOUT, running).await.unwrap().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
+        .read();
+    timeout(TIMEOUT, running).await.unwrap().unwrap()
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use e2e::assets::{self, Tool};
 use e2e::chart;
+use e2e::command::Run as _;
 use serde_json::Value;
 
 use super::prometheus::{FOREIGN, Prometheus, Row, Rows, VALUE};
@@ -17,12 +18,10 @@ fn path(dashboard: &str) -> PathBuf {
 
 #[test]
 fn dashboards_match_grafana_schemas() {
-    let output = Command::new(assets::tool(Tool::CheckDashboards).unwrap())
+    Command::new(assets::tool(Tool::CheckDashboards).unwrap())
         .args(DASHBOARDS.map(path))
-        .output()
+        .run()
         .unwrap();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{errors}");
 }
 
 pub(crate) struct Panel(Value);

@@ -8,13 +8,13 @@ use api_types::names::{
     ENV_ROLLOUT_FAILED_NODES, ENV_ROLLOUT_OBJECT, ENV_ROLLOUT_REASON, ENV_ROLLOUT_RESULT,
 };
 use e2e::assets::debian_binary;
+use e2e::command::Run as _;
 use e2e::port::Port;
 use e2e::supervisor::{Process, Supervisor};
 use e2e::wait::eventually;
 use serde_json::{Value, json};
 
 use super::http::http;
-use super::rules::succeed;
 
 const SILENCE: &str = include_str!("../../../../deploy/examples/silence-alerts.yaml");
 const WEBHOOK: &str = include_str!("../../../../deploy/examples/webhook.yaml");
@@ -72,10 +72,20 @@ async fn rollout_expires_only_its_own_silence() {
     let amtool = debian_binary(ALERTMANAGER, "amtool").unwrap();
     let url = format!("http://{address}");
     let path = format!("{}:/usr/bin:/bin", amtool.parent().unwrap().display());
-    let run = |name| succeed(command(SILENCE, name).env("URL", &url).env("PATH", &path));
+    let run = |name| {
+        command(SILENCE, name)
+            .env("URL", &url)
+            .env("PATH", &path)
+            .run()
+            .unwrap()
+    };
     let amtool = |arguments: &[&str]| {
         let url = format!("--alertmanager.url={url}");
-        succeed(Command::new(&amtool).arg(url).args(arguments));
+        Command::new(&amtool)
+            .arg(url)
+            .args(arguments)
+            .run()
+            .unwrap();
     };
     for alert in ["KubeNodeNotReady", "KairosUpgradeFailed", "Other"] {
         amtool(&["alert", "add", alert]);
@@ -135,13 +145,16 @@ fn webhook_gets_result_as_json() {
             .unwrap();
         body
     });
-    succeed(command(WEBHOOK, "notify").envs([
-        ("URL", &*url),
-        (ENV_ROLLOUT_OBJECT, "NodeOpUpgrade/default/kairos"),
-        (ENV_ROLLOUT_RESULT, "Failed"),
-        (ENV_ROLLOUT_REASON, "FellBack"),
-        (ENV_ROLLOUT_FAILED_NODES, "a b"),
-    ]));
+    command(WEBHOOK, "notify")
+        .envs([
+            ("URL", &*url),
+            (ENV_ROLLOUT_OBJECT, "NodeOpUpgrade/default/kairos"),
+            (ENV_ROLLOUT_RESULT, "Failed"),
+            (ENV_ROLLOUT_REASON, "FellBack"),
+            (ENV_ROLLOUT_FAILED_NODES, "a b"),
+        ])
+        .run()
+        .unwrap();
     let text = "NodeOpUpgrade/default/kairos: Failed with FellBack on a b";
     assert_eq!(server.join().unwrap(), json!({"text": text}));
 }

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use e2e::assets::debian_binary;
 use e2e::chart;
+use e2e::command::Run as _;
 use serde_json::Value;
 
 use super::listed::check_series;
@@ -19,20 +20,9 @@ fn command(arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs a command, which must succeed.
-pub(crate) fn succeed(command: &mut Command) {
-    let output = command.output().unwrap();
-    assert!(
-        output.status.success(),
-        "{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
-}
-
 /// Runs promtool, which must succeed.
 pub(crate) fn promtool(arguments: &[&str], files: impl IntoIterator<Item = PathBuf>) {
-    succeed(command(arguments).args(files));
+    command(arguments).args(files).run().unwrap();
 }
 
 /// Checks a scrape with `promtool check metrics`.
@@ -40,7 +30,7 @@ pub(crate) fn check_metrics(text: &str) {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(text.as_bytes()).unwrap();
     file.rewind().unwrap();
-    succeed(command(&["check", "metrics"]).stdin(file));
+    command(&["check", "metrics"]).stdin(file).run().unwrap();
 }
 
 /// Returns the paths of the chart's rule files.
