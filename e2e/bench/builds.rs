@@ -17,7 +17,7 @@ use e2e::assets::{self, Tool};
 use e2e::cluster::Cluster;
 use e2e::images::{Image, ImageConfig, Store};
 use e2e::nodes::{Node, NodeSpec};
-use e2e::operator::{self, Controller};
+use e2e::operator::{self, Spec};
 use e2e::supervisor::{Process, ProcessHandle};
 use e2e::{objects, wait};
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
@@ -107,15 +107,12 @@ pub(crate) async fn run(runs: usize) -> anyhow::Result<()> {
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&[node]).await?;
     let store = nodes.images().clone();
     let size = tokio::task::spawn_blocking(move || put_images(&store)).await??;
-    let name = "artifact-controller";
-    operator::install_controllers(&cluster, &[name]).await?;
-    Controller::new(&cluster, name, None)
-        .await?
-        .argument(&format!("--worker-image={TOOLS}"))
-        .argument(&format!("--auroraboot-image={TOOLS}"))
-        .argument(&format!("--buildah-image={TOOLS}"))
-        .argument("--allow-insecure-registries")
-        .start(&cluster)?;
+    let controller = Spec::new("artifact-controller")
+        .arguments(
+            ["worker", "auroraboot", "buildah"].map(|flag| format!("--{flag}-image={TOOLS}")),
+        )
+        .arguments(["--allow-insecure-registries"]);
+    operator::start(&cluster, vec![controller]).await?;
     let node = nodes.get(NODE)?;
     let mut ports = (5001..).step_by(2);
     for build in &BUILDS {

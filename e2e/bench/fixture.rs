@@ -83,7 +83,7 @@ impl Fixture {
             .simulator_argument("--node-lease-duration-seconds=0")
             .controller_manager_argument("--node-monitor-grace-period=10h");
         let cluster = Box::pin(builder.start()).await?;
-        operator::install(&cluster).await?;
+        operator::install(&cluster, &["nodeop-controller"]).await?;
         let client = cluster.client()?;
         let fixture = Self {
             selected: (0..selected).map(node_name).collect(),

@@ -19,7 +19,7 @@ use e2e::cluster::Cluster;
 use e2e::images::{self, Store, Upgrade};
 use e2e::machine::{self, Fixture};
 use e2e::nodes::{NodeSpec, RealNodes};
-use e2e::operator::{self, Controller};
+use e2e::operator::{self, Spec};
 use tokio::task::{block_in_place, spawn_blocking};
 
 use shell::{Shell, directory_of, heading};
@@ -109,18 +109,11 @@ async fn main() -> anyhow::Result<()> {
 async fn without_root() -> anyhow::Result<()> {
     let started_at = start_of_command();
     let cluster = Cluster::builder().start().await?;
-    let controllers = ["nodeop-controller", "upgrade-controller"];
-    operator::install_controllers(&cluster, &controllers).await?;
     cluster
         .apply_yaml(include_str!("without-root.yaml"))
         .await?;
-    for name in controllers {
-        let mut controller = Controller::new(&cluster, name, None).await?;
-        if name == "nodeop-controller" {
-            controller = controller.argument("--agent-image=agent");
-        }
-        controller.start(&cluster)?;
-    }
+    let nodeop = Spec::new("nodeop-controller").arguments(["--agent-image=agent"]);
+    operator::start(&cluster, vec![nodeop, Spec::new("upgrade-controller")]).await?;
     heading(
         "Preview an upgrade",
         "The preview shows the order of the nodes and what would block them. The API server and \

@@ -28,7 +28,7 @@ use crate::cluster::Cluster;
 use crate::command::RunAsync as _;
 use crate::images::{Image, ImageConfig, Store};
 use crate::nodes::{BootMode, Distribution, Machine, RealNodes, System};
-use crate::operator::{self, CONTROLLERS, Controller};
+use crate::operator::{self, CONTROLLERS, Spec};
 use crate::supervisor::ProcessHandle;
 use crate::world::has_finished;
 use crate::{chart, objects, progress, wait};
@@ -387,23 +387,10 @@ async fn start_controllers(
     let detect = "kairos-operator/node-labeller:test";
     let labeller = operator::controller_image("node-labeller")?;
     nodes.images().put(detect, labeller)?;
-    let agent = operator::agent_image(nodes)?;
-    let names = ["nodeop-controller", "upgrade-controller", "node-labeller"];
-    operator::install_controllers(cluster, &names).await?;
-    let mut running = Vec::new();
-    for name in names {
-        let controller = Controller::new(cluster, name, None).await?;
-        let controller = match name {
-            "nodeop-controller" => controller
-                .argument("--priority-class-name=kairos-operations")
-                .argument(&format!("--agent-image={agent}")),
-            "node-labeller" => controller.argument(&format!("--detect-image={detect}")),
-            // As in the chart. A rollback uses the agent image that the last upgrade names.
-            _ => controller.argument(&format!("--agent-image={agent}")),
-        };
-        running.push(controller.start(cluster)?);
-    }
-    Ok(running)
+    operator::agent_image(nodes)?;
+    let labeller = Spec::new("node-labeller").arguments([format!("--detect-image={detect}")]);
+    let specs = vec![Spec::nodeop_with_priority(), Spec::upgrade(), labeller];
+    operator::start(cluster, specs).await
 }
 
 /// Stores an image for each version. They differ in one layer, so a node pulls most of the content

@@ -1,7 +1,13 @@
 //! Runs the operator on a test cluster: installs its RBAC manifests from `deploy`, and starts its
 //! controllers as local processes, each with its own ServiceAccount.
+//!
+//! ```text
+//! let builder = Cluster::builder().controllers([Spec::nodeop(), Spec::upgrade()]);
+//! let (cluster, nodes) = builder.start_with_nodes(&[NodeSpec::new("worker")]).await?;
+//! ```
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, bail};
@@ -13,9 +19,9 @@ use crate::assets::{
 };
 use crate::binaries;
 pub use crate::binaries::{binary, stripped};
-use crate::cluster::Cluster;
+use crate::cluster::{Builder, Cluster};
 use crate::images::{self, Image, ImageConfig};
-use crate::nodes::RealNodes;
+use crate::nodes::{NodeSpec, RealNodes};
 use crate::supervisor::{Process, ProcessHandle};
 
 /// The name under which [`agent_image`] serves the node agent.
@@ -83,13 +89,89 @@ const ALL_CONTROLLERS: [&str; 2] = [
     include_str!("no-token.yaml"),
 ];
 
-/// Installs the CRDs, and the ServiceAccount and RBAC permissions of the nodeop-controller.
-pub async fn install(cluster: &Cluster) -> anyhow::Result<()> {
-    install_controllers(cluster, &["nodeop-controller"]).await
+/// A controller and its arguments.
+#[derive(Clone, Debug)]
+pub struct Spec {
+    name: &'static str,
+    arguments: Vec<String>,
+}
+
+impl Spec {
+    /// The controller of this name, without arguments.
+    pub fn new(name: &'static str) -> Self {
+        let arguments = Vec::new();
+        Self { name, arguments }
+    }
+
+    /// The nodeop-controller with [`AGENT_IMAGE`].
+    pub fn nodeop() -> Self {
+        Self::new("nodeop-controller").arguments([format!("--agent-image={AGENT_IMAGE}")])
+    }
+
+    /// Like [`Self::nodeop`], with the `PriorityClass` that the chart gives its Pods.
+    pub fn nodeop_with_priority() -> Self {
+        Self::nodeop().arguments(["--priority-class-name=kairos-operations"])
+    }
+
+    /// The upgrade-controller with [`AGENT_IMAGE`], as in the chart. A rollback uses the agent
+    /// image that the last upgrade names.
+    pub fn upgrade() -> Self {
+        Self::new("upgrade-controller").arguments([format!("--agent-image={AGENT_IMAGE}")])
+    }
+
+    /// Adds arguments.
+    #[must_use]
+    pub fn arguments(mut self, arguments: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.arguments.extend(arguments.into_iter().map(Into::into));
+        self
+    }
+}
+
+/// A cluster to start, and the controllers that run on it.
+pub struct WithControllers(Builder, Vec<Spec>);
+
+impl Builder {
+    /// Adds controllers. This is the last setting before the start.
+    pub fn controllers(self, specs: impl Into<Vec<Spec>>) -> WithControllers {
+        WithControllers(self, specs.into())
+    }
+}
+
+impl WithControllers {
+    /// See [`Builder::start`]. Also returns the process of each controller.
+    pub async fn start(self) -> anyhow::Result<(Arc<Cluster>, Vec<ProcessHandle>)> {
+        let cluster = Box::pin(self.0.start()).await?;
+        let processes = start(&cluster, self.1).await?;
+        Ok((Arc::new(cluster), processes))
+    }
+
+    /// See [`Builder::start_with_nodes`]. The nodes can pull [`AGENT_IMAGE`].
+    pub async fn start_with_nodes(
+        self,
+        nodes: &[NodeSpec],
+    ) -> anyhow::Result<(Arc<Cluster>, RealNodes)> {
+        let (cluster, nodes) = Box::pin(self.0.start_with_nodes(nodes)).await?;
+        agent_image(&nodes)?;
+        start(&cluster, self.1).await?;
+        Ok((cluster, nodes))
+    }
+}
+
+/// Installs and starts controllers, for a test that first has to prepare the cluster.
+pub async fn start(cluster: &Cluster, specs: Vec<Spec>) -> anyhow::Result<Vec<ProcessHandle>> {
+    let names: Vec<&str> = specs.iter().map(|spec| spec.name).collect();
+    install(cluster, &names).await?;
+    let mut processes = Vec::new();
+    for spec in specs {
+        let mut controller = Controller::new(cluster, spec.name, None).await?;
+        controller.arguments = spec.arguments;
+        processes.push(controller.start(cluster)?);
+    }
+    Ok(processes)
 }
 
 /// Installs the CRDs, and the ServiceAccount and RBAC permissions of each of these controllers.
-pub async fn install_controllers(cluster: &Cluster, names: &[&str]) -> anyhow::Result<()> {
+pub async fn install(cluster: &Cluster, names: &[&str]) -> anyhow::Result<()> {
     cluster.install_crds().await?;
     for text in ALL_CONTROLLERS {
         cluster.apply_yaml(text).await?;
@@ -110,7 +192,7 @@ pub fn user(controller: &str) -> String {
     format!("system:serviceaccount:{NAMESPACE}:{controller}")
 }
 
-/// A controller to start.
+/// A controller for a test that stops it, repeats it, or changes its clock or its connection.
 #[derive(Clone, Debug)]
 pub struct Controller {
     name: &'static str,

@@ -15,7 +15,7 @@ use tokio::sync::OnceCell;
 
 use crate::cluster::Cluster;
 use crate::nodes::{NodeSpec, RealNodes};
-use crate::operator::{self, Controller};
+use crate::operator::Spec;
 use crate::world::World;
 
 /// Runs a test on a runtime that lasts as long as the process. Every test of a shared cluster needs
@@ -27,19 +27,11 @@ pub fn block_on(test: impl Future<Output = ()>) {
 
 /// Starts a cluster with real nodes, and the nodeop-controller with these further arguments.
 pub async fn start(specs: &[NodeSpec], arguments: &[&str]) -> (Arc<Cluster>, RealNodes) {
-    let (cluster, nodes) = Cluster::builder().start_with_nodes(specs).await.unwrap();
-    operator::install(&cluster).await.unwrap();
-    let agent = operator::agent_image(&nodes).unwrap();
-    let mut controller = Controller::new(&cluster, "nodeop-controller", None)
+    Cluster::builder()
+        .controllers([Spec::nodeop_with_priority().arguments(arguments.iter().copied())])
+        .start_with_nodes(specs)
         .await
         .unwrap()
-        .argument("--priority-class-name=kairos-operations")
-        .argument(&format!("--agent-image={agent}"));
-    for argument in arguments {
-        controller = controller.argument(argument);
-    }
-    controller.start(&cluster).unwrap();
-    (cluster, nodes)
 }
 
 /// A cluster that starts with its first test, and stops with the process.

@@ -109,7 +109,7 @@ async fn labels_real_nodes_and_follows_reboots() {
     let detect = operator::binary("node-labeller-detect").unwrap();
     let image = binary_with_libraries("/node-labeller-detect", &detect).unwrap();
     nodes.images().put(IMAGE, image).unwrap();
-    operator::install_controllers(&cluster, &["node-labeller"])
+    operator::install(&cluster, &["node-labeller"])
         .await
         .unwrap();
     let fixture = Fixture {

@@ -54,9 +54,7 @@ pub(crate) async fn cluster() -> &'static Cluster {
     static CLUSTER: OnceCell<Cluster> = OnceCell::const_new();
     let start = async || {
         let cluster = Cluster::builder().start().await.unwrap();
-        operator::install_controllers(&cluster, &CONTROLLERS)
-            .await
-            .unwrap();
+        operator::install(&cluster, &CONTROLLERS).await.unwrap();
         let client = cluster.client().unwrap();
         for crd in crds::all() {
             install(&client, &crd).await;

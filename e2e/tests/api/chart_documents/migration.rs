@@ -146,7 +146,9 @@ async fn migrates_from_system_upgrade_controller() {
     let fixture = Fixture::new().await;
     let shell = Shell::new(&fixture);
     // Another test runs the commands of the page that the last step names.
-    operator::install(fixture.cluster).await.unwrap();
+    operator::install(fixture.cluster, &["nodeop-controller"])
+        .await
+        .unwrap();
     let stand_in = stand_in("system-upgrade-controller.yaml");
     let text = std::fs::read_to_string(stand_in).unwrap();
     fixture.cluster.apply_yaml(&text).await.unwrap();

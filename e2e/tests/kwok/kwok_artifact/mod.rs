@@ -9,7 +9,7 @@ use std::sync::Arc;
 use api_types::osartifact::{ArtifactPhase, OSArtifact, OSArtifactStatus};
 use e2e::cluster::{Cluster, ControlPlane};
 use e2e::objects;
-use e2e::operator::{self, Controller};
+use e2e::operator::Spec;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
@@ -28,24 +28,17 @@ async fn cluster() -> &'static Arc<Cluster> {
     static CLUSTER: OnceCell<Arc<Cluster>> = OnceCell::const_new();
     CLUSTER
         .get_or_init(async || {
-            let cluster = Cluster::builder()
+            let (cluster, _) = Cluster::builder()
                 .control_plane(ControlPlane::Full)
                 .simulated_nodes(1)
                 .stages(include_str!("stages.yaml"))
+                .controllers(
+                    [Spec::new("artifact-controller").arguments(["--worker-image=worker"])],
+                )
                 .start()
                 .await
                 .unwrap();
-            let name = "artifact-controller";
-            operator::install_controllers(&cluster, &[name])
-                .await
-                .unwrap();
-            Controller::new(&cluster, name, None)
-                .await
-                .unwrap()
-                .argument("--worker-image=worker")
-                .start(&cluster)
-                .unwrap();
-            Arc::new(cluster)
+            cluster
         })
         .await
 }

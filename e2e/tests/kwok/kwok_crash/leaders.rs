@@ -38,7 +38,9 @@ async fn resumed_old_leader_does_nothing_twice() {
         .await
         .map(Arc::new)
         .unwrap();
-    operator::install(&cluster).await.unwrap();
+    operator::install(&cluster, &["nodeop-controller"])
+        .await
+        .unwrap();
     let world = World::<NodeOp>::new(&cluster, "leaders").await;
     let start = async |identity: &str, duration: u32| {
         Controller::new(&cluster, CONTROLLER, None)

@@ -99,7 +99,7 @@ async fn kill_between_writes_keeps_result() {
         .start()
         .await
         .unwrap();
-    operator::install_controllers(&cluster, &operator::CONTROLLERS)
+    operator::install(&cluster, &operator::CONTROLLERS)
         .await
         .unwrap();
     let mut victims = Vec::new();

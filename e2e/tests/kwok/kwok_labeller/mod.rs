@@ -58,7 +58,7 @@ async fn joining_nodes_are_labeled_once_each() {
         .start()
         .await
         .unwrap();
-    operator::install_controllers(&cluster, &["node-labeller"])
+    operator::install(&cluster, &["node-labeller"])
         .await
         .unwrap();
     let client = cluster.client().unwrap();

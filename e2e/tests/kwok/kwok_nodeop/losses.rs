@@ -6,7 +6,7 @@ use std::time::Duration;
 use api_types::nodeop::{NodePhase, NodeReason};
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
 use e2e::objects;
-use e2e::operator::Controller;
+use e2e::supervisor::ProcessHandle;
 use e2e::world::is_cordoned;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::batch::v1::Job;
@@ -23,7 +23,7 @@ struct Shop {
     /// The namespace of the application.
     app: World,
     nodes: Vec<String>,
-    controller: Controller,
+    controller: ProcessHandle,
 }
 
 impl Shop {

@@ -17,7 +17,8 @@ use std::sync::Arc;
 
 use api_types::nodeop::NodeOp;
 use e2e::cluster::{Cluster, ControlPlane};
-use e2e::operator::{self, AGENT_IMAGE, Controller};
+use e2e::operator::Spec;
+use e2e::supervisor::ProcessHandle;
 use tokio::sync::OnceCell;
 
 /// A namespace for one test.
@@ -40,33 +41,18 @@ async fn start_cluster() -> Arc<Cluster> {
 }
 
 /// Like [`start_cluster`], and also returns the nodeop-controller.
-async fn start_controllers() -> (Arc<Cluster>, Controller) {
-    let cluster = Cluster::builder()
+async fn start_controllers() -> (Arc<Cluster>, ProcessHandle) {
+    let nodeop = Spec::nodeop().arguments(["--pod-start-seconds=10"]);
+    let (cluster, mut processes) = Cluster::builder()
         .control_plane(ControlPlane::Full)
         .simulated_nodes(0)
         .stages(STAGES)
         .api_server_argument(PLUGIN)
         // The tests decide which nodes are Ready, however busy the machine is.
         .controller_manager_argument("--node-monitor-grace-period=30m")
+        .controllers([nodeop, Spec::upgrade()])
         .start()
         .await
         .unwrap();
-    let names = ["nodeop-controller", "upgrade-controller"];
-    operator::install_controllers(&cluster, &names)
-        .await
-        .unwrap();
-    let [nodeop, upgrade] = names.map(|name| Controller::new(&cluster, name, None));
-    let nodeop = nodeop
-        .await
-        .unwrap()
-        .argument(&format!("--agent-image={AGENT_IMAGE}"))
-        .argument("--pod-start-seconds=10");
-    nodeop.start(&cluster).unwrap();
-    upgrade
-        .await
-        .unwrap()
-        .argument(&format!("--agent-image={AGENT_IMAGE}"))
-        .start(&cluster)
-        .unwrap();
-    (Arc::new(cluster), nodeop)
+    (cluster, processes.remove(0))
 }

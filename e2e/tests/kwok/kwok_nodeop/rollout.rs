@@ -117,7 +117,9 @@ impl Rollout {
             .start()
             .await
             .unwrap();
-        operator::install(&cluster).await.unwrap();
+        operator::install(&cluster, &["nodeop-controller"])
+            .await
+            .unwrap();
         let manifest = manifest_with("maxFailures: 5%");
         let rbac = manifest_with("kind: ClusterRole\n");
         cluster.apply_yaml(rbac).await.unwrap();

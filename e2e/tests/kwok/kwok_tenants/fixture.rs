@@ -29,7 +29,7 @@ impl Fixture {
     pub(crate) async fn start_with(cluster: Builder) -> Self {
         let cluster = cluster.control_plane(ControlPlane::Full);
         let cluster = cluster.start().await.unwrap();
-        let installed = operator::install_controllers(&cluster, &operator::CONTROLLERS);
+        let installed = operator::install(&cluster, &operator::CONTROLLERS);
         installed.await.unwrap();
         let tenant = format!(
             "{{apiVersion: v1, kind: Namespace, metadata: {{name: {TENANT}}}}}\n---\n\

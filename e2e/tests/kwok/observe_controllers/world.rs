@@ -115,7 +115,7 @@ impl World {
             .start()
             .await
             .unwrap();
-        operator::install_controllers(&cluster, &operator::CONTROLLERS)
+        operator::install(&cluster, &operator::CONTROLLERS)
             .await
             .unwrap();
         let agent = format!("--agent-image={AGENT_IMAGE}");

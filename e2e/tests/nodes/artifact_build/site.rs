@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use e2e::cluster::Cluster;
 use e2e::nodes::{Node, NodeSpec, RealNodes};
-use e2e::operator::{self, Controller};
+use e2e::operator::{self, Spec};
 use tokio::runtime::Runtime;
 use tokio::sync::{OnceCell, Semaphore};
 
@@ -75,7 +75,12 @@ impl Site {
             .unwrap();
         put_images(&nodes).await;
         cluster.start_dns().await.unwrap();
-        controller(&cluster).await.start(&cluster).unwrap();
+        let controller = Spec::new("artifact-controller")
+            .arguments(
+                ["worker", "auroraboot", "buildah"].map(|flag| format!("--{flag}-image={TOOLS}")),
+            )
+            .arguments([format!("--kairos-init-image={KAIROS_INIT}")]);
+        operator::start(&cluster, vec![controller]).await.unwrap();
         let fixture = Fixture::new(&cluster, "default", Driver::Vfs).await;
         let with_overlay = Fixture::new(&cluster, "overlay", Driver::Overlay).await;
         servers::start_registry(&cluster).await;
@@ -105,20 +110,6 @@ impl Site {
             .get_or_init(|| servers::start(&self.cluster, &self.fixture))
             .await
     }
-}
-
-/// Installs what the controller needs, and returns it with the images of the tools.
-async fn controller(cluster: &Cluster) -> Controller {
-    let name = "artifact-controller";
-    operator::install_controllers(cluster, &[name])
-        .await
-        .unwrap();
-    let controller = Controller::new(cluster, name, None).await.unwrap();
-    controller
-        .argument(&format!("--worker-image={TOOLS}"))
-        .argument(&format!("--auroraboot-image={TOOLS}"))
-        .argument(&format!("--buildah-image={TOOLS}"))
-        .argument(&format!("--kairos-init-image={KAIROS_INIT}"))
 }
 
 /// Stores images for the kubelet under their names. The tools find theirs in a mirror, as the

@@ -6,7 +6,7 @@ use e2e::cluster::Cluster;
 use e2e::images::{self, Upgrade};
 use e2e::nodes::RealNodes;
 use e2e::objects;
-use e2e::operator::{self, Controller};
+use e2e::operator::{self, Spec};
 use e2e::plugin::kairos;
 use serde_json::json;
 
@@ -80,13 +80,7 @@ pub(crate) async fn let_node_pull_pushed_images(fixture: &Fixture) {
 
 /// Starts the controllers that upgrade nodes. They stop with the cluster.
 pub(crate) async fn start_controllers(cluster: &Cluster, nodes: &RealNodes) {
-    let names = ["nodeop-controller", "upgrade-controller"];
-    operator::install_controllers(cluster, &names)
-        .await
-        .unwrap();
-    let agent = format!("--agent-image={}", operator::agent_image(nodes).unwrap());
-    for name in names {
-        let controller = Controller::new(cluster, name, None).await.unwrap();
-        controller.argument(&agent).start(cluster).unwrap();
-    }
+    operator::agent_image(nodes).unwrap();
+    let specs = vec![Spec::nodeop(), Spec::upgrade()];
+    operator::start(cluster, specs).await.unwrap();
 }

@@ -10,8 +10,7 @@ use std::time::Duration;
 use api_types::osartifact::{ArtifactPhase, OSArtifact, OSArtifactStatus};
 use e2e::cluster::Cluster;
 use e2e::nodes::{GATEWAY, NodeSpec, RealNodes};
-use e2e::operator::{self, Controller};
-use e2e::supervisor::ProcessHandle;
+use e2e::operator::{self, Spec};
 use e2e::world::World;
 use e2e::{assets, objects, progress, wait};
 use k8s_openapi::api::core::v1::{PersistentVolume, Secret};
@@ -74,7 +73,14 @@ async fn debian_becomes_iso_disk_and_netboot() {
     let kairos = tokio::task::spawn_blocking(move || images::put(&store))
         .await
         .unwrap();
-    let _running = start_controller(&cluster).await;
+    let controller = Spec::new("artifact-controller").arguments([
+        "--allow-insecure-registries".to_owned(),
+        format!("--worker-image={}", images::TOOLS),
+        format!("--auroraboot-image={}", images::AURORABOOT),
+        format!("--buildah-image={}", images::BUILDAH),
+        format!("--kairos-init-image={}", images::KAIROS_INIT),
+    ]);
+    operator::start(&cluster, vec![controller]).await.unwrap();
     let fixture = Fixture {
         world: World::new(&cluster, "kairos").await,
     };
@@ -99,26 +105,6 @@ async fn debian_becomes_iso_disk_and_netboot() {
 
 fn cloud(name: &str) -> Value {
     json!({"name": name, "key": "userdata"})
-}
-
-async fn start_controller(cluster: &Cluster) -> ProcessHandle {
-    let name = "artifact-controller";
-    operator::install_controllers(cluster, &[name])
-        .await
-        .unwrap();
-    let mut controller = Controller::new(cluster, name, None)
-        .await
-        .unwrap()
-        .argument("--allow-insecure-registries");
-    for (flag, image) in [
-        ("worker", images::TOOLS),
-        ("auroraboot", images::AURORABOOT),
-        ("buildah", images::BUILDAH),
-        ("kairos-init", images::KAIROS_INIT),
-    ] {
-        controller = controller.argument(&format!("--{flag}-image={image}"));
-    }
-    controller.start(cluster).unwrap()
 }
 
 /// The namespace in which artifacts are built.

@@ -10,8 +10,7 @@ use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus};
 use e2e::cluster::Cluster;
 use e2e::images::Init;
 use e2e::nodes::{self, Node, NodeSpec, RealNodes};
-use e2e::operator::{self, Controller};
-use e2e::supervisor::ProcessHandle;
+use e2e::operator::Spec;
 use e2e::wait;
 use e2e::world::{World, has_finished, is_cordoned};
 use serde_json::json;
@@ -44,7 +43,6 @@ fn release(version: &str) -> String {
 
 struct Fixture {
     nodes: RealNodes,
-    _controllers: [ProcessHandle; 2],
     // Fields are dropped in order, and the cluster must be dropped last.
     world: World<NodeOpUpgrade>,
 }
@@ -139,22 +137,16 @@ async fn unbootable_system_falls_back(fixture: &Fixture) {
 impl Fixture {
     async fn start() -> Self {
         let spec = NodeSpec::new(NODE).kairos_disk(release("v3.6.0"));
-        let (cluster, nodes) = Cluster::builder().start_with_nodes(&[spec]).await.unwrap();
-        let names = ["nodeop-controller", "upgrade-controller"];
-        operator::install_controllers(&cluster, &names)
+        let (cluster, nodes) = Cluster::builder()
+            .controllers([
+                Spec::nodeop_with_priority(),
+                Spec::new("upgrade-controller"),
+            ])
+            .start_with_nodes(&[spec])
             .await
             .unwrap();
-        let agent = operator::agent_image(&nodes).unwrap();
-        let [nodeop, upgrade] = names.map(|name| Controller::new(&cluster, name, None));
-        let nodeop = nodeop
-            .await
-            .unwrap()
-            .argument("--priority-class-name=kairos-operations")
-            .argument(&format!("--agent-image={agent}"));
-        let controllers = [nodeop, upgrade.await.unwrap()];
         Self {
             nodes,
-            _controllers: controllers.map(|one| one.start(&cluster).unwrap()),
             world: World::new(&cluster, "kairos").await,
         }
     }

@@ -7,8 +7,7 @@ use api_types::nodeopupgrade::NodeOpUpgrade;
 use e2e::cluster::Cluster;
 use e2e::images::{self, Upgrade};
 use e2e::nodes::{self, NodeSpec, RealNodes};
-use e2e::operator::{self, Controller};
-use e2e::supervisor::ProcessHandle;
+use e2e::operator::Spec;
 use e2e::world::{World, is_cordoned};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams};
@@ -41,7 +40,6 @@ static CLUSTERS: Semaphore = Semaphore::const_new(2);
 
 pub(crate) struct Fixture {
     nodes: RealNodes,
-    _controllers: [ProcessHandle; 2],
     // Fields are dropped in order, and the cluster must be shut down last.
     pub(crate) world: World<NodeOpUpgrade>,
     _permit: SemaphorePermit<'static>,
@@ -56,28 +54,15 @@ impl Fixture {
             spec.label("kairos.io/managed", "true").can_roll_back()
         });
         let specs = [control.control_plane(), first, second];
-        let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();
-        let controllers = ["nodeop-controller", "upgrade-controller"];
-        operator::install_controllers(&cluster, &controllers)
+        // A kubelet on a busy machine may need 15 s to report a failed pull.
+        let nodeop = Spec::nodeop_with_priority().arguments(["--pod-start-seconds=30"]);
+        let (cluster, nodes) = Cluster::builder()
+            .controllers([nodeop, Spec::upgrade()])
+            .start_with_nodes(&specs)
             .await
             .unwrap();
-        let agent = operator::agent_image(&nodes).unwrap();
-        let [nodeop, upgrade] = controllers.map(|name| Controller::new(&cluster, name, None));
-        let nodeop = nodeop
-            .await
-            .unwrap()
-            .argument("--priority-class-name=kairos-operations")
-            // A kubelet on a busy machine may need 15 s to report a failed pull.
-            .argument("--pod-start-seconds=30")
-            .argument(&format!("--agent-image={agent}"));
-        let upgrade = upgrade
-            .await
-            .unwrap()
-            .argument(&format!("--agent-image={agent}"));
-        let controllers = [nodeop, upgrade];
         Self {
             nodes,
-            _controllers: controllers.map(|one| one.start(&cluster).unwrap()),
             world: World::new(&cluster, "upgrade").await,
             _permit: permit,
         }

@@ -3,7 +3,7 @@
 
 use api_types::crds;
 use e2e::cluster::{Cluster, ControlPlane, TempNamespace};
-use e2e::operator::{self, Controller};
+use e2e::operator::{self, Spec};
 use e2e::supervisor::ProcessHandle;
 use e2e::tasks::{CONTROLLERS, STAGES, Tasks, chosen_node, create};
 use serde_json::{Value, json};
@@ -26,14 +26,8 @@ impl Shared {
             .await
             .unwrap();
         store(&cluster).await;
-        operator::install_controllers(&cluster, &operator::CONTROLLERS)
-            .await
-            .unwrap();
-        let mut controllers = Vec::new();
-        for (name, argument) in CONTROLLERS {
-            let controller = Controller::new(&cluster, name, None).await.unwrap();
-            controllers.push(controller.argument(argument).start(&cluster).unwrap());
-        }
+        let specs = CONTROLLERS.map(|(name, argument)| Spec::new(name).arguments([argument]));
+        let controllers = operator::start(&cluster, specs.into()).await.unwrap();
         Self {
             cluster,
             controllers,
