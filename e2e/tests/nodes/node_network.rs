@@ -3,7 +3,7 @@
 
 use api_types::agent::AGENT_PATH;
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, Phase};
-use e2e::nodes::{Node, NodeSpec, RealNodes};
+use e2e::nodes::{NodeSpec, RealNodes};
 use e2e::shared::SharedCluster;
 use e2e::wait;
 use e2e::world::World;
@@ -22,19 +22,13 @@ static CLUSTER: SharedCluster = SharedCluster::new(
     &["--pod-start-seconds=30"],
 );
 
-struct Fixture<'a> {
-    world: &'a World<NodeOp>,
-    nodes: &'a RealNodes,
-}
-
 #[test]
 fn unstartable_pod_fails_with_event() {
     CLUSTER.run(&[NODES[0]], async |world, nodes| {
-        let fixture = Fixture { world, nodes };
-        fixture.break_network(NODES[0]);
-        let status = fixture.run("start", NODES[0], "true").await;
+        break_network(nodes, NODES[0]);
+        let status = run(world, nodes, "start", NODES[0], "true").await;
         assert_quotes_event(&status, NODES[0], NodeReason::PodNotStarting);
-        fixture.repair_network("start", NODES[0]).await;
+        repair_network(world, nodes, "start", NODES[0]).await;
     });
 }
 
@@ -42,35 +36,33 @@ fn unstartable_pod_fails_with_event() {
 #[test]
 fn stuck_pod_fails_with_event() {
     CLUSTER.run(&[NODES[1]], async |world, nodes| {
-        let fixture = Fixture { world, nodes };
         let command = format!("sed -i 's/\"type\":\"ptp\"/\"type\":\"{BROKEN}\"/' /host{NETWORK}");
-        let status = fixture.run("end", NODES[1], &command).await;
+        let status = run(world, nodes, "end", NODES[1], &command).await;
         assert_quotes_event(&status, NODES[1], NodeReason::PodNotStarting);
-        fixture.repair_network("end", NODES[1]).await;
+        repair_network(world, nodes, "end", NODES[1]).await;
     });
 }
 
 #[test]
 fn network_broken_by_reboot_stops_rollout() {
     CLUSTER.run(&NODES, async |world, nodes| {
-        let fixture = Fixture { world, nodes };
         let spec = json!({
             "command": ["true"], "rebootOnSuccess": true, "concurrency": 1, "stopOnFailure": true,
             "verify": {"command": ["true"], "activeDeadlineSeconds": 40},
         });
         let node_op = json!({"metadata": {"name": "boot"}, "spec": spec});
-        fixture.world.create::<NodeOp>(node_op).await;
+        world.create::<NodeOp>(node_op).await;
         let rebooted = || {
-            let has_rebooted = |node: &&str| fixture.node(node).boots().unwrap().len() > 1;
+            let has_rebooted = |node: &&str| nodes.get(node).unwrap().boots().unwrap().len() > 1;
             NODES.into_iter().filter(has_rebooted).collect::<Vec<_>>()
         };
         assert!(wait::until(async || !rebooted().is_empty()).await);
         let first = rebooted()[0];
-        assert!(wait::until(async || fixture.try_break_network(first)).await);
-        let status = fixture.world.finished("boot").await;
+        assert!(wait::until(async || try_break_network(nodes, first)).await);
+        let status = world.finished("boot").await;
         assert_quotes_event(&status, first, NodeReason::VerifyFailed);
         assert_eq!(rebooted(), [first], "{status:#?}");
-        fixture.repair_network("boot", first).await;
+        repair_network(world, nodes, "boot", first).await;
     });
 }
 
@@ -84,49 +76,49 @@ fn assert_quotes_event(status: &NodeOpStatus, node: &str, reason: NodeReason) {
     );
 }
 
-impl Fixture<'_> {
-    fn node(&self, name: &str) -> &Node {
-        self.nodes.get(name).unwrap()
-    }
+/// Runs a shell command on one node, and returns the status at the end. The NodeOp poses
+/// as a rollback, because the Pod of a user's command needs no network plugin.
+async fn run(
+    world: &World<NodeOp>,
+    nodes: &RealNodes,
+    name: &str,
+    node: &str,
+    command: &str,
+) -> NodeOpStatus {
+    let script = b"#!/bin/sh\nexec sh -c \"$2\"\n";
+    let image = nodes.busybox().unwrap();
+    let image = image.file("node-agent", 0o755, script).unwrap();
+    nodes.images().put(SHELL_AGENT, image).unwrap();
+    let spec = json!({
+        "image": SHELL_AGENT, "command": [AGENT_PATH, "rollback", command],
+        "nodeSelector": {"matchLabels": {"kubernetes.io/hostname": node}},
+    });
+    let node_op = json!({"metadata": {"name": name}, "spec": spec});
+    world.create::<NodeOp>(node_op).await;
+    world.finished(name).await
+}
 
-    /// Runs a shell command on one node, and returns the status at the end. The NodeOp poses
-    /// as a rollback, because the Pod of a user's command needs no network plugin.
-    async fn run(&self, name: &str, node: &str, command: &str) -> NodeOpStatus {
-        let script = b"#!/bin/sh\nexec sh -c \"$2\"\n";
-        let image = self.nodes.busybox().unwrap();
-        let image = image.file("node-agent", 0o755, script).unwrap();
-        self.nodes.images().put(SHELL_AGENT, image).unwrap();
-        let spec = json!({
-            "image": SHELL_AGENT, "command": [AGENT_PATH, "rollback", command],
-            "nodeSelector": {"matchLabels": {"kubernetes.io/hostname": node}},
-        });
-        let node_op = json!({"metadata": {"name": name}, "spec": spec});
-        self.world.create::<NodeOp>(node_op).await;
-        self.world.finished(name).await
-    }
+fn break_network(nodes: &RealNodes, node: &str) {
+    assert!(try_break_network(nodes, node));
+}
 
-    fn break_network(&self, node: &str) {
-        assert!(self.try_break_network(node));
-    }
+/// Returns `true` if the node is running and had a network plugin.
+fn try_break_network(nodes: &RealNodes, node: &str) -> bool {
+    set_plugin(nodes, node, "ptp", BROKEN)
+}
 
-    /// Returns `true` if the node is running and had a network plugin.
-    fn try_break_network(&self, node: &str) -> bool {
-        self.set_plugin(node, "ptp", BROKEN)
-    }
+/// Also waits until the NodeOp has released the node for the next test.
+async fn repair_network(world: &World<NodeOp>, nodes: &RealNodes, name: &str, node: &str) {
+    assert!(set_plugin(nodes, node, BROKEN, "ptp"));
+    world.wait_until_clean(name, &[node.to_owned()]).await;
+}
 
-    /// Also waits until the NodeOp has released the node for the next test.
-    async fn repair_network(&self, name: &str, node: &str) {
-        assert!(self.set_plugin(node, BROKEN, "ptp"));
-        self.world.wait_until_clean(name, &[node.to_owned()]).await;
-    }
-
-    fn set_plugin(&self, node: &str, old: &str, new: &str) -> bool {
-        let node = self.node(node);
-        let plugin = |name: &str| format!("\"type\":\"{name}\"");
-        let Some(config) = node.seen_file(NETWORK) else {
-            return false;
-        };
-        let changed = config.replace(&plugin(old), &plugin(new));
-        changed != config && node.write_seen_file(NETWORK, &changed).is_ok()
-    }
+fn set_plugin(nodes: &RealNodes, node: &str, old: &str, new: &str) -> bool {
+    let node = nodes.get(node).unwrap();
+    let plugin = |name: &str| format!("\"type\":\"{name}\"");
+    let Some(config) = node.seen_file(NETWORK) else {
+        return false;
+    };
+    let changed = config.replace(&plugin(old), &plugin(new));
+    changed != config && node.write_seen_file(NETWORK, &changed).is_ok()
 }

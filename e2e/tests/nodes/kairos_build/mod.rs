@@ -81,11 +81,9 @@ async fn debian_becomes_iso_disk_and_netboot() {
         format!("--kairos-init-image={}", images::KAIROS_INIT),
     ]);
     operator::start(&cluster, vec![controller]).await.unwrap();
-    let fixture = Fixture {
-        world: World::new(&cluster, "kairos").await,
-    };
+    let world = World::new(&cluster, "kairos").await;
     for name in [CONFIG, OTHER_CONFIG] {
-        fixture.add_cloud_config(name).await;
+        add_cloud_config(&world, name).await;
     }
     if kairos.exists() {
         progress(format!(
@@ -94,134 +92,126 @@ async fn debian_becomes_iso_disk_and_netboot() {
         ));
     } else {
         let proxy = cluster.start_http_proxy().unwrap();
-        fixture.convert(&proxy, &nodes, &kairos).await;
+        convert(&world, &proxy, &nodes, &kairos).await;
     }
     nodes
         .images()
         .put_directory(images::KAIROS, &kairos)
         .unwrap();
-    fixture.build_files().await;
+    build_files(&world).await;
 }
 
 fn cloud(name: &str) -> Value {
     json!({"name": name, "key": "userdata"})
 }
 
-/// The namespace in which artifacts are built.
-struct Fixture {
-    world: World<OSArtifact>,
+async fn add_cloud_config(world: &World<OSArtifact>, name: &str) {
+    let entries = json!({"userdata": format!("#cloud-config\nhostname: {HOST}\n# {name}\n")});
+    let secret = json!({"metadata": {"name": name}, "stringData": entries});
+    world.create::<Secret>(secret).await;
 }
 
-impl Fixture {
-    async fn add_cloud_config(&self, name: &str) {
-        let entries = json!({"userdata": format!("#cloud-config\nhostname: {HOST}\n# {name}\n")});
-        let secret = json!({"metadata": {"name": name}, "stringData": entries});
-        self.world.create::<Secret>(secret).await;
-    }
+/// Makes a Kairos image and an ISO of the Debian system, and keeps the image in `directory`.
+/// Then another cloud config makes another ISO of the same image.
+async fn convert(world: &World<OSArtifact>, proxy: &str, nodes: &RealNodes, directory: &Path) {
+    let variable = |name: &str, value: &str| json!({"name": name, "value": value});
+    let image = json!({
+        "buildOptions": {"baseImage": images::DEBIAN, "version": VERSION},
+        // Only packages come through the proxy. Images come from the registry at its address.
+        "buildEnv": [variable("http_proxy", proxy), variable("no_proxy", &GATEWAY.to_string())],
+    });
+    let spec = json!({"image": image, "artifacts": {"iso": true, "cloudConfigRef": cloud(CONFIG)}});
+    build(world, "converted", spec).await;
+    let other = json!({"spec": {"artifacts": {"cloudConfigRef": cloud(OTHER_CONFIG)}}});
+    world.patch("converted", other).await;
+    end_ready(world, "converted").await;
+    let node = nodes.get(NODE).unwrap();
+    let archive = node.written_path("/var/lib/converted/converted.tar");
+    let source = format!("docker-archive:{}", archive.display());
+    let directory = directory.to_owned();
+    tokio::task::spawn_blocking(move || assets::copy_image(&source, &directory))
+        .await
+        .unwrap()
+        .unwrap();
+}
 
-    /// Makes a Kairos image and an ISO of the Debian system, and keeps the image in `directory`.
-    /// Then another cloud config makes another ISO of the same image.
-    async fn convert(&self, proxy: &str, nodes: &RealNodes, directory: &Path) {
-        let variable = |name: &str, value: &str| json!({"name": name, "value": value});
-        let image = json!({
-            "buildOptions": {"baseImage": images::DEBIAN, "version": VERSION},
-            // Only packages come through the proxy. Images come from the registry at its address.
-            "buildEnv": [variable("http_proxy", proxy), variable("no_proxy", &GATEWAY.to_string())],
-        });
-        let spec =
-            json!({"image": image, "artifacts": {"iso": true, "cloudConfigRef": cloud(CONFIG)}});
-        self.build("converted", spec).await;
-        let other = json!({"spec": {"artifacts": {"cloudConfigRef": cloud(OTHER_CONFIG)}}});
-        self.world.patch("converted", other).await;
-        self.end_ready("converted").await;
-        let node = nodes.get(NODE).unwrap();
-        let archive = node.written_path("/var/lib/converted/converted.tar");
-        let source = format!("docker-archive:{}", archive.display());
-        let directory = directory.to_owned();
-        tokio::task::spawn_blocking(move || assets::copy_image(&source, &directory))
-            .await
-            .unwrap()
-            .unwrap();
+/// Makes the files of the Kairos image. An exporter checks them.
+async fn build_files(world: &World<OSArtifact>) {
+    let exporter = json!({"backoffLimit": 0, "template": {"spec": {"containers": [{
+        "name": "checks", "image": images::TOOLS,
+        "command": ["bash", "-euxc", CHECKS, "checks", VERSION],
+        "volumeMounts": [{"name": "artifacts", "mountPath": "/artifacts"}],
+    }]}}});
+    let spec = json!({
+        "image": {"ref": images::KAIROS},
+        "artifacts": {
+            "iso": true, "cloudImage": true, "diskSize": "16Gi", "netboot": true,
+            "cloudConfigRef": cloud(CONFIG),
+        },
+        "exporters": [exporter],
+    });
+    let status = build(world, "real", spec).await;
+    // The worker reads the minimum size from the partition table.
+    assert!(status.min_disk_size.is_some(), "{status:#?}");
+    plain::compare_with_plain_commands(world, &status).await;
+    // Comparing the times of these two builds shows that all formats share one disk.
+    let one = json!({"cloudImage": true});
+    let all = json!({"cloudImage": true, "azureImage": true, "gceImage": true, "qcow2": true});
+    for (name, formats) in [("one-format", one), ("all-formats", all)] {
+        let spec = json!({"image": {"ref": images::KAIROS}, "artifacts": formats});
+        build(world, name, spec).await;
     }
+}
 
-    /// Makes the files of the Kairos image. An exporter checks them.
-    async fn build_files(&self) {
-        let exporter = json!({"backoffLimit": 0, "template": {"spec": {"containers": [{
-            "name": "checks", "image": images::TOOLS,
-            "command": ["bash", "-euxc", CHECKS, "checks", VERSION],
-            "volumeMounts": [{"name": "artifacts", "mountPath": "/artifacts"}],
-        }]}}});
-        let spec = json!({
-            "image": {"ref": images::KAIROS},
-            "artifacts": {
-                "iso": true, "cloudImage": true, "diskSize": "16Gi", "netboot": true,
-                "cloudConfigRef": cloud(CONFIG),
-            },
-            "exporters": [exporter],
-        });
-        let status = self.build("real", spec).await;
-        // The worker reads the minimum size from the partition table.
-        assert!(status.min_disk_size.is_some(), "{status:#?}");
-        plain::compare_with_plain_commands(&self.world, &status).await;
-        // Comparing the times of these two builds shows that all formats share one disk.
-        let one = json!({"cloudImage": true});
-        let all = json!({"cloudImage": true, "azureImage": true, "gceImage": true, "qcow2": true});
-        for (name, formats) in [("one-format", one), ("all-formats", all)] {
-            let spec = json!({"image": {"ref": images::KAIROS}, "artifacts": formats});
-            self.build(name, spec).await;
+/// Builds an artifact, and reports each step. If a step fails, the status message names it, and
+/// the logs of all steps are dumped to a directory.
+async fn build(world: &World<OSArtifact>, name: &str, spec: Value) -> OSArtifactStatus {
+    let volumes: Api<PersistentVolume> = Api::all(world.client.clone());
+    let volume = json!({
+        "metadata": {"name": name},
+        "spec": {
+            "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "50Gi"},
+            "storageClassName": "",
+            "claimRef": {"namespace": world.name(), "name": format!("{name}-artifacts")},
+            "hostPath": {"path": format!("/var/lib/{name}"), "type": "DirectoryOrCreate"},
+        },
+    });
+    objects::create(&volumes, volume).await;
+    let artifact = json!({"metadata": {"name": name}, "spec": spec});
+    world.create::<OSArtifact>(artifact).await;
+    end_ready(world, name).await
+}
+
+/// Waits until the latest edit of an artifact is built.
+async fn end_ready(world: &World<OSArtifact>, name: &str) -> OSArtifactStatus {
+    let started_at = Instant::now();
+    let mut status = OSArtifactStatus::default();
+    let finished = wait::within(TIMEOUT, async || {
+        let seen = world.get(name).await;
+        let generation = seen.metadata.generation;
+        let before = std::mem::replace(&mut status, seen.status.unwrap_or_default());
+        if status.step != before.step {
+            let step = status.step.as_deref().unwrap_or("no further step");
+            progress(format!(
+                "{name}: {} s: {step}",
+                started_at.elapsed().as_secs()
+            ));
         }
-    }
-
-    /// Builds an artifact, and reports each step. If a step fails, the status message names it, and
-    /// the logs of all steps are dumped to a directory.
-    async fn build(&self, name: &str, spec: Value) -> OSArtifactStatus {
-        let volumes: Api<PersistentVolume> = Api::all(self.world.client.clone());
-        let volume = json!({
-            "metadata": {"name": name},
-            "spec": {
-                "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "50Gi"},
-                "storageClassName": "",
-                "claimRef": {"namespace": self.world.name(), "name": format!("{name}-artifacts")},
-                "hostPath": {"path": format!("/var/lib/{name}"), "type": "DirectoryOrCreate"},
-            },
-        });
-        objects::create(&volumes, volume).await;
-        let artifact = json!({"metadata": {"name": name}, "spec": spec});
-        self.world.create::<OSArtifact>(artifact).await;
-        self.end_ready(name).await
-    }
-
-    /// Waits until the latest edit of an artifact is built.
-    async fn end_ready(&self, name: &str) -> OSArtifactStatus {
-        let started_at = Instant::now();
-        let mut status = OSArtifactStatus::default();
-        let finished = wait::within(TIMEOUT, async || {
-            let seen = self.world.get(name).await;
-            let generation = seen.metadata.generation;
-            let before = std::mem::replace(&mut status, seen.status.unwrap_or_default());
-            if status.step != before.step {
-                let step = status.step.as_deref().unwrap_or("no further step");
-                progress(format!(
-                    "{name}: {} s: {step}",
-                    started_at.elapsed().as_secs()
-                ));
-            }
-            let has_finished = matches!(
-                status.phase,
-                Some(ArtifactPhase::Ready | ArtifactPhase::Error)
-            );
-            has_finished && status.observed_generation == generation
-        })
-        .await;
-        assert!(
-            finished,
-            "{name} has not finished within {TIMEOUT:?}: {status:#?}"
-        );
-        assert_eq!(
+        let has_finished = matches!(
             status.phase,
-            Some(ArtifactPhase::Ready),
-            "{name}: {status:#?}"
+            Some(ArtifactPhase::Ready | ArtifactPhase::Error)
         );
-        status
-    }
+        has_finished && status.observed_generation == generation
+    })
+    .await;
+    assert!(
+        finished,
+        "{name} has not finished within {TIMEOUT:?}: {status:#?}"
+    );
+    assert_eq!(
+        status.phase,
+        Some(ArtifactPhase::Ready),
+        "{name}: {status:#?}"
+    );
+    status
 }
