@@ -5,6 +5,7 @@
 
 pub(crate) mod blocker;
 pub(crate) mod entry;
+pub(crate) mod explanation;
 pub(crate) mod image;
 pub(crate) mod observed;
 pub(crate) mod placement;

@@ -14,7 +14,6 @@
 
 use std::collections::BTreeMap;
 
-use api_types::agent::StepResult;
 use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -23,7 +22,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, 
 use kube::ResourceExt as _;
 use operator_runtime::api::{ApiError, ErrorKind, Result};
 use operator_runtime::names::truncate;
-use operator_runtime::text::one_line;
 use operator_runtime::webhook;
 use tokio::time::Instant;
 
@@ -33,7 +31,8 @@ use super::pod::{RemainingPod, describe_pods};
 use super::rules::{PodAction, Rule};
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::entry::{MAX_MESSAGE_BYTES, StepOutcome};
+use crate::state::entry::StepOutcome;
+use crate::state::explanation::Explanation;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 use crate::workloads::before_command::DrainState;
@@ -118,20 +117,18 @@ impl Drain {
     /// Returns a [`StepOutcome::Wait`] with the reason and message for the node's status.
     pub(crate) fn outcome(&self) -> StepOutcome {
         if let Some(shortfall) = &self.shortfall {
-            return StepOutcome::Wait(WaitReason::DrainBlocked, shortfall.explain());
+            return StepOutcome::wait(WaitReason::DrainBlocked, shortfall.explain());
         }
         let reason = if self.is_blocked {
             WaitReason::DrainBlocked
         } else {
             WaitReason::Draining
         };
-        // A webhook's denial must not be able to add a line with its own next step.
-        let pods = one_line(&describe_pods(&self.left), MAX_MESSAGE_BYTES);
-        let message = StepResult {
+        let why = Explanation {
+            cause: format!("The drain waits for {}.", describe_pods(&self.left)),
             next_step: self.next_step.clone(),
-            ..StepResult::plain(format!("The drain waits for {pods}."))
         };
-        StepOutcome::Wait(reason, message.to_string())
+        StepOutcome::Wait(reason, why)
     }
 }
 

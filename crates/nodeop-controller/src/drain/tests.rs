@@ -373,7 +373,7 @@ fn blocked_pods_are_listed_first() {
         shortfall: None,
     };
     let message = "The drain waits for 2 Pods: b (why), a (why).";
-    let wait = |reason| StepOutcome::Wait(reason, message.to_owned());
+    let wait = |reason| StepOutcome::wait(reason, message);
     assert_eq!(drain.outcome(), wait(WaitReason::DrainBlocked));
     drain.is_blocked = false;
     assert_eq!(drain.outcome(), wait(WaitReason::Draining));

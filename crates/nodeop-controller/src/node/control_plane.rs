@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::agent::{NodeRole, StepResult};
+use api_types::agent::NodeRole;
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodeReason, NodeStatus};
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::Node;
@@ -22,6 +22,7 @@ use crate::annotations::verification;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{is_in_progress, role};
+use crate::state::explanation::Explanation;
 use crate::state::observed::{is_control_plane, label, serves_control_plane};
 use crate::state::reason::WaitReason;
 
@@ -42,22 +43,22 @@ pub(crate) fn is_serialized(spec: &NodeOpSpec, role: NodeRole) -> bool {
     spec.disrupts() && !spec.allow_control_plane_parallel && role == NodeRole::ControlPlane
 }
 
-/// Returns an error result if the node is a control-plane node only according to a label that its
+/// Returns an explanation if the node is a control-plane node only according to a label that its
 /// own kubelet can set. Trusting the label would let a worker choose the image digest for the
 /// control plane. Ignoring the label could reboot two etcd members at once. So the node is not
 /// disrupted.
-pub(crate) fn unconfirmed_role(spec: &NodeOpSpec, name: &str, node: &Node) -> Option<StepResult> {
+pub(crate) fn unconfirmed_role(spec: &NodeOpSpec, name: &str, node: &Node) -> Option<Explanation> {
     let claims_role = label(node, "node.k0sproject.io/role") == Some("control-plane")
         || label(node, "node.kubernetes.io/microk8s-controlplane").is_some();
     (claims_role && !is_control_plane(node) && is_serialized(spec, NodeRole::ControlPlane)).then(
         || {
-            StepResult::plain(
+            Explanation::new(
                 "The node calls itself a control-plane node, but has no such role label.",
+                format!(
+                    "If it is one, run `kubectl label node {name} \
+                     node-role.kubernetes.io/control-plane=true`."
+                ),
             )
-            .with_next_step(format!(
-                "If it is one, run `kubectl label node {name} \
-                 node-role.kubernetes.io/control-plane=true`."
-            ))
         },
     )
 }

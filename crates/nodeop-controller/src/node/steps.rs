@@ -188,7 +188,7 @@ async fn finish_or_wait(
         Ok(result) => return Ok(result),
         Err(error) => explain_unreadable(&error).ok_or(error)?,
     };
-    let wait = StepOutcome::Wait(WaitReason::RequestRejected, why);
+    let wait = StepOutcome::wait(WaitReason::RequestRejected, why);
     match pass.timeouts(name, entry.step).apply(entry, wait, pass.now) {
         failure if failure.is_final() => finish::finish(pass, name, node, entry, failure).await,
         wait => Ok(wait),
@@ -247,7 +247,7 @@ fn wait_if_rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutco
         _ => explain_error(&error).or_else(|| explain_unreadable(&error)),
     };
     let why = why.ok_or(error)?;
-    Ok(StepOutcome::Wait(WaitReason::RequestRejected, why))
+    Ok(StepOutcome::wait(WaitReason::RequestRejected, why))
 }
 
 /// A node that has not started may be down during a pause or outside the maintenance windows, and
@@ -297,9 +297,9 @@ async fn node_is_gone(
             "Control-plane node {name} was deleted during its disruption, and counts as down \
              until a replacement is Ready."
         );
-        return Ok(StepOutcome::Wait(WaitReason::ControlPlaneNodeLost, message));
+        return Ok(StepOutcome::wait(WaitReason::ControlPlaneNodeLost, message));
     }
     let message =
         format!("The Node {name} was deleted or replaced while the operation worked on it.");
-    Ok(StepOutcome::Failed(FailureReason::NodeReplaced, message))
+    Ok(StepOutcome::failed(FailureReason::NodeReplaced, message))
 }

@@ -276,9 +276,8 @@ fn node_blocker(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReas
         let message = format!("The node is not Ready: {cause}. {REPAIR_NODE}");
         return Some((NodeReason::NodeNotReady, message));
     }
-    if let Some(result) = unconfirmed_role(spec, name, node) {
-        let message = format!("{} {}", result.text, result.next_step.unwrap_or_default());
-        return Some((NodeReason::PreflightFailed, message));
+    if let Some(why) = unconfirmed_role(spec, name, node) {
+        return Some((NodeReason::PreflightFailed, why.to_string()));
     }
     if has_disk_pressure(node) {
         let message =

@@ -1,7 +1,7 @@
 //! The entry of one node in `status.nodeStatuses`, and the outcomes that change it. Pure functions.
 
 use api_types::Purpose;
-use api_types::agent::{NodeRole, StepResult, UpgradeCode, WatchdogBlocker, code_of};
+use api_types::agent::{NodeRole, UpgradeCode, WatchdogBlocker, code_of};
 use api_types::nodeop::{
     InternalStatus, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, NodeWarning,
 };
@@ -10,6 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use operator_runtime::text::one_line;
 
+use crate::state::explanation::Explanation;
 use crate::state::observed::is_control_plane;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::sentences;
@@ -23,7 +24,7 @@ pub(crate) enum StepOutcome {
     /// The step is proceeding normally.
     InProgress,
     /// The step cannot proceed for this reason.
-    Wait(WaitReason, String),
+    Wait(WaitReason, Explanation),
     /// The node moves to this step, which may be an earlier one.
     Next(NodeStep),
     /// The operation succeeded. Contains the termination message of the verify command.
@@ -31,10 +32,20 @@ pub(crate) enum StepOutcome {
     /// There was nothing to do, for this reason.
     Skipped(String),
     /// The operation failed.
-    Failed(FailureReason, String),
+    Failed(FailureReason, Explanation),
 }
 
 impl StepOutcome {
+    /// Returns [`Self::Wait`].
+    pub(crate) fn wait(reason: WaitReason, why: impl Into<Explanation>) -> Self {
+        Self::Wait(reason, why.into())
+    }
+
+    /// Returns [`Self::Failed`].
+    pub(crate) fn failed(reason: FailureReason, why: impl Into<Explanation>) -> Self {
+        Self::Failed(reason, why.into())
+    }
+
     /// Returns `true` if this outcome finishes the node.
     pub(crate) fn is_final(&self) -> bool {
         matches!(
@@ -143,25 +154,13 @@ pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp
     entry.internal.wait = None;
     let (reason, message) = match outcome {
         StepOutcome::InProgress => (None, sentences([activity(entry), &watchdog])),
-        StepOutcome::Wait(
-            reason @ (WaitReason::DrainBlocked | WaitReason::ReplicasMissing),
-            cause,
-        ) => {
-            let StepResult {
-                text, next_step, ..
-            } = StepResult::from(cause.as_str());
-            let message = sentences([text.as_str(), &next_step.unwrap_or_default(), &watchdog]);
-            (Some(reason.into()), message)
-        }
-        StepOutcome::Wait(reason, cause) => {
-            let next_step = reason.next_step().unwrap_or_default();
-            if !next_step.is_empty() || !watchdog.is_empty() {
+        StepOutcome::Wait(reason, Explanation { cause, next_step }) => {
+            let next_step = next_step.as_deref().or(reason.next_step());
+            if next_step.is_some() || !watchdog.is_empty() {
                 entry.internal.wait = Some(one_line(&sentences([&*cause]), MAX_MESSAGE_BYTES));
             }
-            (
-                Some(reason.into()),
-                sentences([&cause, next_step, &watchdog]),
-            )
+            let message = sentences([&cause, next_step.unwrap_or_default(), &watchdog]);
+            (Some(reason.into()), message)
         }
         StepOutcome::Next(step) => {
             entry.step = Some(step);
@@ -183,9 +182,9 @@ pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp
             };
             (Some(NodeReason::Skipped), message)
         }
-        StepOutcome::Failed(reason, message) => {
+        StepOutcome::Failed(reason, why) => {
             finish(entry, NodePhase::Failed);
-            (Some(reason.into()), message)
+            (Some(reason.into()), why.to_string())
         }
     };
     entry.reason = reason;
@@ -198,14 +197,10 @@ pub(crate) fn cause_of_wait(entry: &NodeStatus) -> String {
     cause.cloned().unwrap_or_default()
 }
 
-/// Returns `internal.failure` for the cause of a failure: the cause without its next step, and
-/// short enough to leave room in a message for what becomes of the node.
+/// Returns `internal.failure` for the cause of a failure, which is short enough to leave room in a
+/// message for what becomes of the node.
 pub(crate) fn failure(cause: &str) -> String {
-    let result = StepResult {
-        next_step: None,
-        ..cause.into()
-    };
-    one_line(&result.to_string(), MAX_MESSAGE_BYTES * 2 / 3)
+    one_line(cause, MAX_MESSAGE_BYTES * 2 / 3)
 }
 
 /// Gives the entry its final phase, and drops what only an unfinished node needs.

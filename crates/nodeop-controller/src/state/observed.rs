@@ -18,6 +18,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::Resource;
 use operator_runtime::text::identifier;
 
+use crate::state::explanation::Explanation;
 use crate::state::image::Pull;
 
 /// Condition by which k3s says whether a control-plane node is a healthy, voting etcd member.
@@ -327,7 +328,7 @@ pub(crate) fn progress(pod: &Pod) -> Progress {
     }
     match ended {
         Some(ended) => Progress::Succeeded(match explanation(ended) {
-            Some(result) => last_part(&result.text, MAX_OUTPUT_BYTES),
+            Some(explanation) => last_part(&explanation.cause, MAX_OUTPUT_BYTES),
             None => output(ended),
         }),
         None if phase(pod) == Some("Succeeded") => Progress::Succeeded(String::new()),
@@ -396,7 +397,7 @@ pub(crate) fn failed_result(pod: &Pod) -> Option<StepResult> {
 
 /// Returns the text and the next step of a result that explains itself, as those of the node agent
 /// do. The status has other fields for the report and the warning.
-fn explanation(ended: &ContainerStateTerminated) -> Option<StepResult> {
+fn explanation(ended: &ContainerStateTerminated) -> Option<Explanation> {
     let result = result(ended);
     let is_complete = result.next_step.is_some()
         || result.code::<UpgradeCode>().is_some()
@@ -404,10 +405,9 @@ fn explanation(ended: &ContainerStateTerminated) -> Option<StepResult> {
     if !is_complete || result.text.is_empty() {
         return None;
     }
-    Some(StepResult {
-        report: None,
-        warning: None,
-        ..result
+    Some(Explanation {
+        cause: result.text,
+        next_step: result.next_step,
     })
 }
 
@@ -434,14 +434,13 @@ fn failed_injected_container(pod: &Pod) -> Option<(&str, &ContainerStateTerminat
 
 /// Like [`failure`], but as a sentence, or as the node agent has explained it.
 /// `command` names the command, such as `preflight`.
-pub(crate) fn describe_failure(command: &str, pod: &Pod) -> Option<String> {
+pub(crate) fn describe_failure(command: &str, pod: &Pod) -> Option<Explanation> {
     let failure = failure(pod)?;
-    if let Some(result) = failed_container(pod).and_then(explanation) {
-        return Some(result.to_string());
-    }
     Some(match failed_container(pod) {
-        Some(_) => format!("The {command} {failure}"),
-        None => format!("The Pod of the {command} failed: {failure}"),
+        Some(ended) => {
+            explanation(ended).unwrap_or_else(|| format!("The {command} {failure}").into())
+        }
+        None => format!("The Pod of the {command} failed: {failure}").into(),
     })
 }
 

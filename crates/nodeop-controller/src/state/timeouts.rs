@@ -46,14 +46,13 @@
 use std::ops::Range;
 
 use api_types::Purpose;
-use api_types::agent::StepResult;
 use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep, Timers};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use operator_runtime::text::one_line;
 use strum::AsRefStr;
 
-use crate::state::entry::{self, MAX_MESSAGE_BYTES, StepOutcome, is_finished};
+use crate::state::entry::{self, StepOutcome, is_finished};
+use crate::state::explanation::Explanation;
 use crate::state::reason::{FailureReason, WaitReason};
 
 /// Minimum time for which the Pods on the node must stay Ready, because a container without a
@@ -423,9 +422,9 @@ impl Timeouts<'_> {
         outcome: StepOutcome,
         now: Timestamp,
     ) -> StepOutcome {
-        let (reason, cause) = match &outcome {
-            StepOutcome::InProgress => (None, String::new()),
-            StepOutcome::Wait(reason, message) => (Some(*reason), format!(" {message}")),
+        let (reason, wait) = match &outcome {
+            StepOutcome::InProgress => (None, Explanation::default()),
+            StepOutcome::Wait(reason, why) => (Some(*reason), why.clone()),
             _ => return outcome,
         };
         let timeout = entry.step.map(|step| self.for_wait(step, reason));
@@ -440,10 +439,8 @@ impl Timeouts<'_> {
             Expiry::Next(step) => StepOutcome::Next(step),
             Expiry::Fail(result) => {
                 let what = timed_out(timer, result.into());
-                StepOutcome::Failed(
-                    result,
-                    with_cause(result, format!("{what} {seconds} s."), &cause),
-                )
+                let timeout = format!("{what} {seconds} s.");
+                StepOutcome::Failed(result, explain_timeout(result, timeout, wait))
             }
         }
     }
@@ -614,16 +611,14 @@ fn timed_out(timer: Timer, result: NodeReason) -> &'static str {
     }
 }
 
-/// Returns the message of a timeout. `wait` is the last message of the wait, after a space.
-fn with_cause(reason: FailureReason, timeout: String, wait: &str) -> String {
+/// Joins the sentence about a timeout and the last explanation of the wait.
+fn explain_timeout(reason: FailureReason, timeout: String, wait: Explanation) -> Explanation {
     match reason {
         // These messages end with their own remedy, so the state of the node has to precede them.
         FailureReason::Unresolved(WaitReason::PodRejected | WaitReason::RequestRejected) => {
-            StepResult::plain(timeout)
-                .with_next_step(one_line(wait.trim(), MAX_MESSAGE_BYTES))
-                .to_string()
+            Explanation::new(timeout, wait.cause)
         }
-        _ => timeout + wait,
+        _ => wait.after(&timeout),
     }
 }
 

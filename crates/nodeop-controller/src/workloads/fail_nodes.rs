@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use api_types::Purpose;
-use api_types::agent::StepResult;
 use api_types::nodeop::{NodeOp, NodeState, NodeStatus, RebootStatus};
 use api_types::rollback::CHECK_PERSISTENT_FILES;
 use k8s_openapi::api::core::v1::Node;
@@ -19,6 +18,7 @@ use crate::objects::role_of;
 use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{self, StepOutcome};
+use crate::state::explanation::Explanation;
 use crate::state::observed::is_cordoned;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::{first_few, sentences};
@@ -72,13 +72,11 @@ pub(super) fn failure(
     } else {
         WORKLOADS_NOT_READY
     };
-    let result = StepResult::plain(cause(node_op, evidence)).with_next_step(next_step(
-        node_op,
-        name,
-        entry,
-        about_pod(evidence),
-    ));
-    StepOutcome::Failed(reason, result.to_string())
+    let next_step = next_step(node_op, name, entry, about_pod(evidence));
+    StepOutcome::Failed(
+        reason,
+        Explanation::new(cause(node_op, evidence), next_step),
+    )
 }
 
 /// Returns the upgraded nodes that have unready Pods of the workloads in `missing_replicas`, which
@@ -148,7 +146,7 @@ pub(crate) async fn fail_suspects(
         entry.role.get_or_insert(role_of(&node));
         entry::apply(
             &mut entry,
-            StepOutcome::Failed(WORKLOADS_NOT_READY, message),
+            StepOutcome::failed(WORKLOADS_NOT_READY, message),
             pass.now,
         );
         failed.insert(name, entry);

@@ -58,7 +58,7 @@ fn pdb_wait(node: &Node, other: &Node, pdbs: &BTreeSet<String>) -> Option<StepOu
          PodDisruptionBudget {pdb} that cannot move.",
         name(other)
     );
-    Some(StepOutcome::Wait(WaitReason::BudgetBusy, message))
+    Some(StepOutcome::wait(WaitReason::BudgetBusy, message))
 }
 
 #[cfg(test)]

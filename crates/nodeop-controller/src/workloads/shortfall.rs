@@ -20,7 +20,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::agent::StepResult;
 use futures::{TryStreamExt as _, future};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Event, Node, Pod};
@@ -42,6 +41,7 @@ use crate::annotations::repair::needs_repair;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
+use crate::state::explanation::Explanation;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 use crate::state::text::sentences;
@@ -140,14 +140,14 @@ impl Shortfall {
                 &self.count(),
                 self.refusal.as_deref().unwrap_or_default(),
             ]);
-            StepOutcome::Wait(WaitReason::AwaitingReplicas, message)
+            StepOutcome::wait(WaitReason::AwaitingReplicas, message)
         } else {
-            StepOutcome::Wait(WaitReason::ReplicasMissing, self.explain())
+            StepOutcome::wait(WaitReason::ReplicasMissing, self.explain())
         }
     }
 
-    /// Returns the cause and the next step, in the format of a [`StepResult`].
-    pub(crate) fn explain(&self) -> String {
+    /// Returns the cause and the next step.
+    pub(crate) fn explain(&self) -> Explanation {
         // Never advise giving up the last replica.
         let override_it = if self.existing == 1 {
             ""
@@ -155,10 +155,7 @@ impl Shortfall {
             "To risk more Pods, set workloadTimeoutSeconds: 0 or ignoreWorkloadsIn"
         };
         let fix_it = "Fix that, or roll back if a new image is the cause";
-        let next_step = sentences([fix_it, override_it]);
-        StepResult::plain(self.cause())
-            .with_next_step(next_step)
-            .to_string()
+        Explanation::new(self.cause(), sentences([fix_it, override_it]))
     }
 
     /// Says which Pods are missing, and why.

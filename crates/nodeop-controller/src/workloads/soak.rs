@@ -72,7 +72,7 @@ fn continue_soak(
     });
     if let Err(cause) = readiness(node) {
         let message = format!("The command succeeded, but the node is no longer Ready: {cause}.");
-        return StepOutcome::Wait(WaitReason::NodeNotReady, message);
+        return StepOutcome::wait(WaitReason::NodeNotReady, message);
     }
     let awaits_check = entry
         .internal
@@ -237,7 +237,7 @@ fn store(pass: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus, wait:
 
 fn waiting_for(missing: &MissingReplicas) -> StepOutcome {
     let message = format!("Waiting for {}.", missing.describe());
-    StepOutcome::Wait(WaitReason::WorkloadsNotReady, message)
+    StepOutcome::wait(WaitReason::WorkloadsNotReady, message)
 }
 
 /// Sets the warning about the workloads that the node does not wait for.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_types::agent::{OTHER_BOOT, StepResult, watchdog_seconds};
+use api_types::agent::{OTHER_BOOT, watchdog_seconds};
 use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, VALUE_TRUE};
 use api_types::nodeop::{NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
 use k8s_openapi::api::batch::v1::Job;
@@ -23,9 +23,10 @@ use crate::objects::{self, job_name};
 use crate::observe::admission::explain_rejection;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, role, set_warning};
+use crate::state::explanation::Explanation;
 use crate::state::observed::{
     DEADLINE_IN_THE_PAST, JobResult, Progress, annotation, boot_id, describe_failure, is_ended,
-    job_result, progress, readiness, running_sidecar, state,
+    job_result, progress, readiness, result, running_sidecar, state,
 };
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::timeouts::{JOB_CREATION_SECONDS, TERMINATION_SECONDS};
@@ -73,14 +74,11 @@ pub(super) async fn starting(
         // The API server has rejected the last attempt and there is no Job, so the command counts
         // as not run.
         let message = cause_of_wait(entry);
-        Ok(StepOutcome::Wait(WaitReason::PodRejected, message))
+        Ok(StepOutcome::wait(WaitReason::PodRejected, message))
     } else if is_late {
         entry.state = Some(NodeState::Changed);
         let message = "The Job of the command was not seen for ten minutes, and may have expired.";
-        Ok(StepOutcome::Failed(
-            FailureReason::JobDeleted,
-            message.to_owned(),
-        ))
+        Ok(StepOutcome::failed(FailureReason::JobDeleted, message))
     } else if pass.is_replaced {
         Ok(replaced("before its command started"))
     } else if pass.node_op.spec.disrupts() {
@@ -105,7 +103,7 @@ async fn create_job(
         Some(node),
     );
     let name = job.name_any();
-    let rejected = |why| Ok(StepOutcome::Wait(WaitReason::PodRejected, why));
+    let rejected = |why| Ok(StepOutcome::wait(WaitReason::PodRejected, why));
     match pass.context.requests.create::<Job>(&job).await? {
         Creation::New(_) => {
             pass.context.metrics.jobs_created.inc();
@@ -143,10 +141,7 @@ pub(super) async fn running(
             // The cache may lag, so only the API server can confirm that the Job is gone.
             let Some(job) = read_job(pass, &name).await? else {
                 let message = "The Job was deleted before its result was seen.";
-                return Ok(StepOutcome::Failed(
-                    FailureReason::JobDeleted,
-                    message.to_owned(),
-                ));
+                return Ok(StepOutcome::failed(FailureReason::JobDeleted, message));
             };
             Arc::new(job)
         }
@@ -221,10 +216,10 @@ fn failed(
         (terminated.exit_code == i32::from(OTHER_BOOT)).then_some(terminated)
     });
     if let Some(terminated) = in_other_boot {
-        let message = terminated.message.as_deref().unwrap_or_default();
-        let message = message.trim().trim_start_matches("node-agent: ");
+        let mut why = Explanation::from(result(terminated));
+        why.cause = why.cause.trim_start_matches("node-agent: ").to_owned();
         set_warning(entry, NodeReason::Rebooted, None);
-        return StepOutcome::Failed(FailureReason::Rebooted, message.to_owned());
+        return StepOutcome::failed(FailureReason::Rebooted, why);
     }
     let cause = termination_cause(entry, job);
     let was_ended = cause.is_some() || reason == DEADLINE_EXCEEDED;
@@ -232,7 +227,7 @@ fn failed(
         entry.state = Some(NodeState::Unchanged);
     }
     if let Some((cause, message)) = cause {
-        return StepOutcome::Failed(FailureReason::Unresolved(cause), message);
+        return StepOutcome::failed(FailureReason::Unresolved(cause), message);
     }
     let pod_failure = pods
         .iter()
@@ -242,7 +237,7 @@ fn failed(
         Some(cause)
     } else {
         // After a deadline, Kubernetes deletes the Pod before the Job reports its failure.
-        entry.reason.is_some().then(|| cause_of_wait(entry))
+        entry.reason.is_some().then(|| cause_of_wait(entry).into())
     };
     let deadline = job
         .spec
@@ -252,21 +247,13 @@ fn failed(
         Some(seconds) if reason == DEADLINE_EXCEEDED && !is_ended(job) => format!(
             "The command did not finish within {seconds} s (spec.activeDeadlineSeconds){}.",
             cause
-                .map(|cause| format!(": {}", as_clause(&cause)))
+                .map(|cause| format!(": {}", cause.as_clause()))
                 .unwrap_or_default()
-        ),
-        _ => cause.unwrap_or_else(|| format!("The Job failed with {reason}: {message}.")),
+        )
+        .into(),
+        _ => cause.unwrap_or_else(|| format!("The Job failed with {reason}: {message}.").into()),
     };
-    StepOutcome::Failed(FailureReason::CommandFailed, message)
-}
-
-/// Returns a failure without its next step and its full stop, for a message that continues.
-fn as_clause(failure: &str) -> String {
-    let result = StepResult {
-        next_step: None,
-        ..failure.into()
-    };
-    result.to_string().trim_end_matches('.').to_owned()
+    StepOutcome::failed(FailureReason::CommandFailed, message)
 }
 
 /// Returns `true` if the command is known not to have run: `pods` are all the Pods that the Job has
@@ -320,7 +307,7 @@ async fn unfinished(
     job: &Job,
     pod: Option<&Arc<Pod>>,
 ) -> Result<StepOutcome> {
-    let wait = |reason, message: String| Ok(StepOutcome::Wait(reason, message));
+    let wait = |reason, message: String| Ok(StepOutcome::wait(reason, message));
     if let Err(cause) = readiness(node) {
         let message = format!("The node is not Ready, and the command may still run: {cause}.");
         return wait(WaitReason::NodeNotReady, message);
@@ -343,10 +330,12 @@ async fn unfinished(
     let progress = progress(pod);
     let has_exited = matches!(progress, Progress::Succeeded(_) | Progress::Failed(_));
     if has_exited && let Some(sidecar) = running_sidecar(pod) {
-        let result = describe_failure("command", pod).map(|cause| as_clause(&cause));
+        let failure = describe_failure("command", pod);
         let message = format!(
             "{}, but the injected container {sidecar} keeps its Pod running.",
-            result.as_deref().unwrap_or("The command succeeded")
+            failure
+                .as_ref()
+                .map_or("The command succeeded", Explanation::as_clause)
         );
         return wait(WaitReason::SidecarRunning, message);
     }
@@ -359,13 +348,14 @@ async fn unfinished(
         return wait(WaitReason::PodNotTerminating, message);
     }
     match progress {
-        Progress::Failed(why) => wait(
-            WaitReason::Retrying,
-            format!(
+        Progress::Failed(why) => {
+            let failure = describe_failure("command", pod).unwrap_or_else(|| why.into());
+            let message = format!(
                 "{}. The Job retries up to its backoffLimit.",
-                as_clause(&describe_failure("command", pod).unwrap_or(why))
-            ),
-        ),
+                failure.as_clause()
+            );
+            wait(WaitReason::Retrying, message)
+        }
         Progress::Starting(_) => match pods::not_started(pass, node, pod).await? {
             StepOutcome::InProgress if pods::age(pass, &**pod) >= MIN_AGE => wait(
                 WaitReason::PodStarting,
@@ -413,7 +403,7 @@ async fn enforce_deadline(
     pod: Option<&Arc<Pod>>,
     outcome: StepOutcome,
 ) -> Result<StepOutcome> {
-    let StepOutcome::Wait(reason, message) = &outcome else {
+    let StepOutcome::Wait(reason, why) = &outcome else {
         return Ok(outcome);
     };
     let timeouts = pass.timeouts(node, entry.step);
@@ -440,9 +430,9 @@ async fn enforce_deadline(
     Ok(if expects_result {
         outcome
     } else {
-        StepOutcome::Failed(
+        StepOutcome::failed(
             FailureReason::Unresolved(*reason),
-            format!("Timed out. {message}"),
+            why.clone().after("Timed out."),
         )
     })
 }

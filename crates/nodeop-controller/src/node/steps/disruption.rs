@@ -56,7 +56,7 @@ pub(super) async fn draining(
     if only_awaits_replacements(pass, node, entry)
         && let Some(message) = replacements::poll(pass, node, entry, DrainState::Done).await?
     {
-        let wait = StepOutcome::Wait(WaitReason::WorkloadsNotReady, message);
+        let wait = StepOutcome::wait(WaitReason::WorkloadsNotReady, message);
         return Ok(StepVerdict::Own(wait));
     }
 
@@ -93,7 +93,7 @@ pub(super) async fn draining(
             return Ok(StepVerdict::FailOthers(suspects, Afterward::StartOver));
         }
         replacements::Outcome::Wait(message) => {
-            StepOutcome::Wait(WaitReason::WorkloadsNotReady, message)
+            StepOutcome::wait(WaitReason::WorkloadsNotReady, message)
         }
         replacements::Outcome::YieldTo(first) => {
             start_over(pass, &name, entry, Some(first)).await?
@@ -241,7 +241,7 @@ pub(super) async fn satisfy_preconditions(
 
 #[expect(clippy::unnecessary_wraps, reason = "it is an arm of the match above")]
 fn wait(reason: WaitReason, message: &str) -> Option<StepOutcome> {
-    Some(StepOutcome::Wait(reason, message.to_owned()))
+    Some(StepOutcome::wait(reason, message))
 }
 
 /// Returns the outcome for a node whose reboot is held back, because an earlier node went down
@@ -249,11 +249,11 @@ fn wait(reason: WaitReason, message: &str) -> Option<StepOutcome> {
 fn held_back(earlier: &EarlierNode) -> StepOutcome {
     let reason = WaitReason::EarlierNodeDown;
     match earlier {
-        EarlierNode::Unverified(name) => StepOutcome::Wait(
+        EarlierNode::Unverified(name) => StepOutcome::wait(
             reason,
             format!("The command succeeded. The reboot waits until {name} is Ready and verified."),
         ),
-        EarlierNode::Failed(name) => StepOutcome::Failed(
+        EarlierNode::Failed(name) => StepOutcome::failed(
             FailureReason::Unresolved(reason),
             format!("The node was not rebooted, because {name} has failed after its own reboot."),
         ),
@@ -348,12 +348,12 @@ async fn claim_first(
         record.evicts_pinned = plan.evicts_pinned();
         if let Some((_, why)) = plan.permanent_blocker() {
             let message = format!("The drain cannot finish: {why}.");
-            let failure = StepOutcome::Failed(FailureReason::DrainForbidden, message);
+            let failure = StepOutcome::failed(FailureReason::DrainForbidden, message);
             return Ok(Some(failure));
         }
     }
     if let Some(why) = admission::dry_run(pass, &name).await? {
-        return Ok(Some(StepOutcome::Wait(WaitReason::PodRejected, why)));
+        return Ok(Some(StepOutcome::wait(WaitReason::PodRejected, why)));
     }
     let record = claim::record(pass, node, record).await?;
     let _pdb_guard = if record.pdbs.is_empty() {
@@ -466,5 +466,5 @@ pub(super) async fn restore_cordon(
 /// Returns the failure of a node that the next NodeOp of the same name will handle.
 pub(super) fn replaced(when: &str) -> StepOutcome {
     let message = format!("The operation was replaced by a new one {when}.");
-    StepOutcome::Failed(FailureReason::Replaced, message)
+    StepOutcome::failed(FailureReason::Replaced, message)
 }

@@ -20,14 +20,14 @@ use crate::state::text::sentences;
 pub(super) fn await_fallback(node: &Node, outcome: StepOutcome) -> StepOutcome {
     match (outcome, verification::fallback_time(node)) {
         (
-            StepOutcome::Wait(WaitReason::PodNotStarting | WaitReason::ImagePullFailed, cause),
+            StepOutcome::Wait(WaitReason::PodNotStarting | WaitReason::ImagePullFailed, why),
             Some(time),
         ) => {
             let wait = format!(
                 "Waiting until the node falls back to its previous image, at about {}",
                 time.strftime("%Y-%m-%d %H:%M UTC")
             );
-            StepOutcome::Wait(WaitReason::FallbackPending, sentences([&*wait, &cause]))
+            StepOutcome::wait(WaitReason::FallbackPending, sentences([&*wait, &why.cause]))
         }
         (outcome, _) => outcome,
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use api_types::Purpose;
-use api_types::agent::StepResult;
 use api_types::nodeop::{
     CordonOwner, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
 };
@@ -24,6 +23,7 @@ use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{
     MAX_MESSAGE_BYTES, StepOutcome, failure, is_in_progress, set_warning, warning,
 };
+use crate::state::explanation::Explanation;
 use crate::state::observed::{is_cordoned, is_schedulable, readiness};
 use crate::state::placement::has_substitute;
 use crate::state::reason::{FailureReason, WaitReason};
@@ -124,13 +124,13 @@ pub(super) async fn finish(
     if matches!(outcome, StepOutcome::Completed(_)) {
         recheck::watch(pass.node_op, entry, pass.now);
     }
-    if let StepOutcome::Failed(_, cause) = &outcome
+    if let StepOutcome::Failed(_, why) = &outcome
         && pass.node_op.purpose() == Purpose::Install
     {
         entry.internal.failure = entry
             .state
             .is_some_and(NodeState::is_changed)
-            .then(|| failure(cause));
+            .then(|| failure(&why.cause));
     }
     Ok(describe(
         outcome,
@@ -209,31 +209,26 @@ fn describe(
         StepOutcome::Failed(reason, _) => Some((*reason).into()),
         _ => None,
     };
-    let complete = |cause: String| {
+    let complete = |why: Explanation| {
         let facts = describe_node(purpose, node, entry, was_cordoned);
-        // The node agent and the soak name the next step themselves.
-        let mut result = StepResult::from(cause.as_str());
-        let (cause, next_step) = match (result.next_step.take(), entry.state.zip(reason)) {
-            (Some(next_step), _) => (
-                result.to_string(),
-                Some(one_line(&next_step, MAX_NEXT_STEP_BYTES)),
-            ),
+        let next_step = match (why.next_step, entry.state.zip(reason)) {
+            // The node agent and the soak name the next step themselves.
+            (Some(next_step), _) => Some(one_line(&next_step, MAX_NEXT_STEP_BYTES)),
             (None, Some((_, NodeReason::VerifyFailed))) if purpose.is_rollback() => {
-                (cause, Some(CHECK_PERSISTENT_FILES.to_owned()))
+                Some(CHECK_PERSISTENT_FILES.to_owned())
             }
             // One step later, the Job may exist although the status does not show it yet.
             (None, Some((_, NodeReason::NodeReplaced)))
                 if entry.step == Some(NodeStep::Draining) =>
             {
                 let advice = "Nothing ran there, and a retry continues with the remaining nodes.";
-                (cause, Some(advice.to_owned()))
+                Some(advice.to_owned())
             }
-            (None, Some((state, reason))) => (cause, next_step(state, reason).map(str::to_owned)),
-            (None, None) if entry.cordon == Some(CordonOwner::EarlierOperation) => (
-                cause,
-                Some(format!("If it works, run `kubectl uncordon {name}`")),
-            ),
-            (None, None) => (cause, None),
+            (None, Some((state, reason))) => next_step(state, reason).map(str::to_owned),
+            (None, None) if entry.cordon == Some(CordonOwner::EarlierOperation) => {
+                Some(format!("If it works, run `kubectl uncordon {name}`"))
+            }
+            (None, None) => None,
         };
         // The fallback comes first, whatever else the cause suggests.
         let fallback = entry
@@ -255,17 +250,17 @@ fn describe(
         let rest = [facts, next_step, afterward];
         let rest = sentences(rest.iter().flatten().map(String::as_str));
         if rest.is_empty() {
-            return cause;
+            return why.cause;
         }
         let room = MAX_MESSAGE_BYTES.saturating_sub(rest.len() + ". ".len());
-        sentences([one_line(&cause, room).as_str(), &rest])
+        sentences([one_line(&why.cause, room).as_str(), &rest])
     };
     match outcome {
-        StepOutcome::Failed(reason, cause) if reason != FailureReason::Replaced => {
-            StepOutcome::Failed(reason, complete(cause))
+        StepOutcome::Failed(reason, why) if reason != FailureReason::Replaced => {
+            StepOutcome::failed(reason, complete(why))
         }
-        StepOutcome::Completed(output) => StepOutcome::Completed(complete(output)),
-        StepOutcome::Skipped(why) => StepOutcome::Skipped(complete(why)),
+        StepOutcome::Completed(output) => StepOutcome::Completed(complete(output.into())),
+        StepOutcome::Skipped(why) => StepOutcome::Skipped(complete(why.into())),
         outcome => outcome,
     }
 }

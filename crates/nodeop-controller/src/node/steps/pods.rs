@@ -64,7 +64,7 @@ pub(super) async fn create_pod(pass: &ReconcileContext<'_>, pod: Pod) -> Result<
         Creation::Exists(_) => format!("The Pod {name} exists and has another owner. Delete it."),
         Creation::Failed(error) => explain_rejection(pass, "Pod", error)?,
     };
-    let outcome = StepOutcome::Wait(WaitReason::PodRejected, why);
+    let outcome = StepOutcome::wait(WaitReason::PodRejected, why);
     Ok(Created::Rejected(outcome))
 }
 
@@ -75,7 +75,7 @@ pub(super) async fn replace_pod(pass: &ReconcileContext<'_>, pod: &Pod) -> Resul
         cleanup::delete_pod(pass.context, pod).await?;
     }
     let why = failure(pod).unwrap_or_default();
-    Ok(StepOutcome::Wait(WaitReason::PodNotStarting, why))
+    Ok(StepOutcome::wait(WaitReason::PodNotStarting, why))
 }
 
 pub(super) fn age(pass: &ReconcileContext<'_>, object: &impl ResourceExt) -> SignedDuration {
@@ -87,7 +87,7 @@ pub(super) fn age(pass: &ReconcileContext<'_>, object: &impl ResourceExt) -> Sig
 /// Returns the outcome for a node that is not Ready.
 pub(super) fn node_not_ready(cause: &str) -> StepOutcome {
     let message = format!("The node is not Ready: {cause}.");
-    StepOutcome::Wait(WaitReason::NodeNotReady, message)
+    StepOutcome::wait(WaitReason::NodeNotReady, message)
 }
 
 /// Explains why a Pod has not started, from its container, its node or its last Event.
@@ -109,7 +109,7 @@ pub(super) async fn not_started(
             ),
             None => message,
         };
-        return Ok(StepOutcome::Wait(WaitReason::ImagePullFailed, message));
+        return Ok(StepOutcome::wait(WaitReason::ImagePullFailed, message));
     }
     if let Err(cause) = readiness(node) {
         return Ok(node_not_ready(&cause));
@@ -122,7 +122,7 @@ pub(super) async fn not_started(
 }
 
 fn cannot_start(cause: &str) -> StepOutcome {
-    StepOutcome::Wait(
+    StepOutcome::wait(
         WaitReason::PodNotStarting,
         format!("A Pod cannot start: {cause}"),
     )

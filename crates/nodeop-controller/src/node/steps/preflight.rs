@@ -48,11 +48,8 @@ pub(super) async fn preflight(
     if !has_preflight(&pass.node_op.spec) {
         return Ok(StepOutcome::Next(NodeStep::Waiting));
     }
-    if let Some(result) = unconfirmed_role(&pass.node_op.spec, &name, node) {
-        return Ok(StepOutcome::Failed(
-            FailureReason::PreflightFailed,
-            result.to_string(),
-        ));
+    if let Some(why) = unconfirmed_role(&pass.node_op.spec, &name, node) {
+        return Ok(StepOutcome::failed(FailureReason::PreflightFailed, why));
     }
     if entry.reason == Some(NodeReason::ControlPlaneBusy) && pass.is_control_plane_pending {
         return Ok(wait_for_control_plane());
@@ -94,7 +91,7 @@ pub(super) async fn preflight(
                 _ => StepOutcome::InProgress,
             })
         }
-        Verdict::Mismatch(message) => Ok(StepOutcome::Failed(
+        Verdict::Mismatch(message) => Ok(StepOutcome::failed(
             FailureReason::Unresolved(WaitReason::ImagePullFailed),
             message,
         )),
@@ -105,7 +102,7 @@ pub(super) async fn preflight(
 /// Pod is replaced, because only its message names the image and the cause.
 fn recorded_pull_error(entry: &NodeStatus) -> Option<StepOutcome> {
     (entry.reason == Some(NodeReason::ImagePullFailed))
-        .then(|| StepOutcome::Wait(WaitReason::ImagePullFailed, cause_of_wait(entry)))
+        .then(|| StepOutcome::wait(WaitReason::ImagePullFailed, cause_of_wait(entry)))
 }
 
 /// Compares the image of a preflight Pod with the operation's image, whose digest the first Pod
@@ -170,7 +167,7 @@ pub(super) fn waiting(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStat
 fn unavailable(pass: &ReconcileContext<'_>, node: &Node) -> Option<StepOutcome> {
     if let Some(other) = pass.others.busy_nodes.get(&node.name_any()) {
         let message = format!("Waiting for NodeOp {other}, which works on the node.");
-        return Some(StepOutcome::Wait(WaitReason::NodeClaimed, message));
+        return Some(StepOutcome::wait(WaitReason::NodeClaimed, message));
     }
     Some(pods::node_not_ready(&readiness(node).err()?))
 }
@@ -198,7 +195,7 @@ fn is_ahead_of_control_plane(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod
 fn wait_for_control_plane() -> StepOutcome {
     let message = "The Kubernetes version of the image does not fit the control plane yet. The \
                    repair of this node waits until the control plane is upgraded.";
-    StepOutcome::Wait(WaitReason::ControlPlaneBusy, message.to_owned())
+    StepOutcome::wait(WaitReason::ControlPlaneBusy, message)
 }
 
 async fn follow_pod(
@@ -235,18 +232,16 @@ async fn follow_pod(
             wait_for_control_plane()
         }
         Progress::Failed(why) => {
-            let message = describe_failure("preflight", pod).unwrap_or(why);
+            let message = describe_failure("preflight", pod).unwrap_or_else(|| why.into());
             let code = failed_result(pod).and_then(|result| result.code());
             if code == Some(UpgradeCode::WrongArchitecture) {
-                StepOutcome::Failed(FailureReason::WrongArchitecture, message)
+                StepOutcome::failed(FailureReason::WrongArchitecture, message)
             } else {
                 entry.report = pods::report(pod);
-                StepOutcome::Failed(FailureReason::PreflightFailed, message)
+                StepOutcome::failed(FailureReason::PreflightFailed, message)
             }
         }
-        Progress::Running => {
-            StepOutcome::Wait(WaitReason::Checking, "The preflight is running.".to_owned())
-        }
+        Progress::Running => StepOutcome::wait(WaitReason::Checking, "The preflight is running."),
         // This Pod replaces a Pod that did not start, and has no status yet. Keep the previous
         // cause.
         Progress::Starting(None)
@@ -254,7 +249,7 @@ async fn follow_pod(
                 && pods::age(pass, pod) < MIN_AGE =>
         {
             let message = cause_of_wait(entry);
-            StepOutcome::Wait(WaitReason::PodNotStarting, message)
+            StepOutcome::wait(WaitReason::PodNotStarting, message)
         }
         Progress::Starting(None)
             if pull(pod) == Pull::Pending && pods::age(pass, pod) < MIN_AGE =>

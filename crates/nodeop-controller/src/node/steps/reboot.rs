@@ -43,18 +43,12 @@ pub(super) async fn awaiting_reboot(
     }
     if entry.internal.boot_id.is_none() {
         let message = "The command succeeded. The reboot waits until the node reports its boot ID.";
-        return Ok(StepOutcome::Wait(
-            WaitReason::NodeNotReady,
-            message.to_owned(),
-        ));
+        return Ok(StepOutcome::wait(WaitReason::NodeNotReady, message));
     }
     if pass.node_op.spec.drains() && drain::has_unused_volumes(pass, &name).await? {
         let message = "The command succeeded. The reboot waits until the volumes of evicted Pods \
              are detached, for two minutes at most.";
-        return Ok(StepOutcome::Wait(
-            WaitReason::VolumesAttached,
-            message.to_owned(),
-        ));
+        return Ok(StepOutcome::wait(WaitReason::VolumesAttached, message));
     }
     Ok(StepOutcome::Next(NodeStep::Rebooting))
 }
@@ -78,7 +72,7 @@ pub(super) async fn rebooting(
         let message = format!(
             "The node's machine has joined as Node {successor}, so it needs a fixed hostname."
         );
-        return Ok(StepOutcome::Wait(WaitReason::NodeNotReady, message));
+        return Ok(StepOutcome::wait(WaitReason::NodeNotReady, message));
     }
     let Some(pod) = pods::find_pod(pass, &reboot_pod_name(pass.node_op, &name)).await? else {
         return create_reboot_pod(pass, node, entry).await;
@@ -95,11 +89,11 @@ pub(super) async fn rebooting(
     withdraw_unless_safe(pass, &name, entry, &pod).await?;
     if let Some(failure) = warning(entry, NodeReason::RebootRequestFailed) {
         let reason = WaitReason::RebootRequestFailed;
-        return Ok(StepOutcome::Wait(reason, failure.to_owned()));
+        return Ok(StepOutcome::wait(reason, failure));
     }
     Ok(match progress(&pod) {
         Progress::Starting(Some(waiting)) => {
-            StepOutcome::Wait(WaitReason::PodNotStarting, waiting.message)
+            StepOutcome::wait(WaitReason::PodNotStarting, waiting.message)
         }
         _ => StepOutcome::InProgress,
     })
@@ -188,7 +182,7 @@ async fn create_reboot_pod(
             return prepare_again;
         }
         let message = cause_of_wait(entry);
-        let last = WaitReason::recorded_in(entry).map(|reason| StepOutcome::Wait(reason, message));
+        let last = WaitReason::recorded_in(entry).map(|reason| StepOutcome::wait(reason, message));
         return Ok(last.unwrap_or(StepOutcome::InProgress));
     };
     // Move the deadline to the node's clock. If that clock is ahead, the Pod would otherwise expire

@@ -87,8 +87,8 @@ pub(super) async fn verifying(
         }
         Progress::Succeeded(output) => after_verification(spec, output),
         Progress::Failed(why) => {
-            let message = describe_failure("verification", &pod).unwrap_or(why);
-            StepOutcome::Failed(FailureReason::VerifyFailed, message)
+            let message = describe_failure("verification", &pod).unwrap_or_else(|| why.into());
+            StepOutcome::failed(FailureReason::VerifyFailed, message)
         }
         Progress::Running => StepOutcome::InProgress,
         Progress::Starting(_) => pods::not_started(pass, node, &pod).await?,

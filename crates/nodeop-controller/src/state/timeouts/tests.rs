@@ -72,7 +72,7 @@ fn message_says_what_node_agent_does() {
 }
 
 fn wait(reason: WaitReason) -> StepOutcome {
-    StepOutcome::Wait(reason, "the cause".to_owned())
+    StepOutcome::wait(reason, "the cause")
 }
 
 fn deadline(entry: &NodeStatus) -> Option<Timestamp> {
@@ -119,13 +119,14 @@ fn bounded_waits_expire_at_their_timeout() {
         let row = format!("{step:?}, {reason:?}");
         let outcome = reason.map_or(StepOutcome::InProgress, wait);
         let (seconds, end) = case.end(step, &outcome).unwrap();
-        let StepOutcome::Failed(result, message) = end else {
+        let StepOutcome::Failed(result, why) = end else {
             panic!("{row} ends with {end:?}");
         };
         assert_eq!(seconds, timeout, "{row}");
         assert_eq!(NodeReason::from(result), failure, "{row}");
+        let message = why.to_string();
         assert!(message.contains(&format!(" {seconds} s")), "{message}");
-        let has_cause = message.replace("\nnext step:", "").ends_with(". the cause");
+        let has_cause = message.trim_end_matches('.').ends_with(". the cause");
         assert_eq!(has_cause, reason.is_some(), "{message}");
         assert_eq!(deadline(&case.entry(step, &outcome)), Some(at(seconds)));
     }
