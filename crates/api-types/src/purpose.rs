@@ -43,7 +43,26 @@ impl NodeOp {
     }
 }
 
+// No match has a wildcard, so a new purpose does not compile until it answers each question.
 impl Purpose {
+    /// Returns `true` if the nodes boot an image that may fail. Such a NodeOp announces its
+    /// verification to the watchdog, marks the nodes on which it fails, and follows their fallback.
+    pub fn boots_new_image(self) -> bool {
+        match self {
+            Self::Install => true,
+            Self::Command
+            | Self::ImageCheck
+            | Self::Recovery
+            | Self::Rollback
+            | Self::AutomaticRollback => false,
+        }
+    }
+
+    /// Returns `true` if the NodeOp repairs failed nodes while nobody may be watching.
+    pub fn is_automatic_rollback(self) -> bool {
+        self.is_part_of_upgrade() && self.is_rollback()
+    }
+
     /// Returns `true` if an upgrade has created the NodeOp.
     pub fn is_part_of_upgrade(self) -> bool {
         match self {

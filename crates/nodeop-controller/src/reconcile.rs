@@ -113,7 +113,13 @@ async fn observe<'a>(
     let nodes = context.nodes();
     let others = OtherOperations::from_cache(context, &owner, &node_op.spec, &nodes);
     let closed_gates = gates::closed_gates(context, node_op, rollout, now).await?;
-    let entries = recheck::reopen(&status.node_statuses, &nodes, &owner, now);
+    let entries = recheck::reopen(
+        &status.node_statuses,
+        &nodes,
+        &owner,
+        node_op.purpose(),
+        now,
+    );
     let view = View {
         node_op,
         selector,

@@ -14,7 +14,6 @@
 
 use std::collections::BTreeMap;
 
-use api_types::Purpose;
 use api_types::conditions::Reason;
 use api_types::names::{
     ANNOTATION_FAILED_SYSTEM, ANNOTATION_NEXT_BOOT, ANNOTATION_PENDING_VERIFICATION,
@@ -41,7 +40,7 @@ use crate::state::system::{failed_system, versions_hash};
 /// Returns the upgrade that this NodeOp belongs to, as `namespace/name`. Returns `None` for the
 /// NodeOps of the recovery system and of a rollback, which leave no marks.
 fn upgrade(node_op: &NodeOp) -> Option<String> {
-    if node_op.purpose() != Purpose::Install {
+    if !node_op.purpose().boots_new_image() {
         return None;
     }
     let name = upgrade_name(node_op)?;
@@ -121,7 +120,7 @@ pub(crate) async fn set_fallback(
     entry: &NodeStatus,
     service: Service,
 ) -> Result<Option<Fallback>> {
-    if node_op.purpose() != Purpose::Install || !entry.state.is_some_and(NodeState::is_changed) {
+    if !node_op.purpose().boots_new_image() || !entry.state.is_some_and(NodeState::is_changed) {
         return Ok(None);
     }
     let node = claims::read_node(context, name).await?;
@@ -180,7 +179,7 @@ pub(crate) async fn forget_fallback(
     node_op: &NodeOp,
     node: &Node,
 ) -> Result<()> {
-    if node_op.purpose() != Purpose::Install || verification::fallback(node).is_none() {
+    if !node_op.purpose().boots_new_image() || verification::fallback(node).is_none() {
         return Ok(());
     }
     let pending = PendingVerification::new(Owner::from_node_op(node_op).to_string(), node);
@@ -334,7 +333,7 @@ pub(crate) async fn needs_verification(
         return Ok(false);
     }
     // An automatic rollback selects only nodes that have failed.
-    if node_op.purpose() == Purpose::AutomaticRollback {
+    if node_op.purpose().is_automatic_rollback() {
         return Ok(true);
     }
     let node = claims::read_node(context, name).await?;

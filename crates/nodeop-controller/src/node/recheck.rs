@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::Purpose;
 use api_types::nodeop::{NodeOp, NodePhase, NodeStatus, NodeStep, Recheck};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -62,6 +63,7 @@ pub(crate) fn reopen(
     entries: &BTreeMap<String, NodeStatus>,
     nodes: &BTreeMap<String, Arc<Node>>,
     owner: &Owner,
+    purpose: Purpose,
     now: Timestamp,
 ) -> BTreeMap<String, NodeStatus> {
     let mut entries = entries.clone();
@@ -76,7 +78,7 @@ pub(crate) fn reopen(
         match node {
             Some(node) if readiness(node).is_err() || has_left_verified_boot(node, entry) => {
                 entry.internal.recheck = Some(Recheck::AfterOutage);
-                entry::apply(entry, StepOutcome::Next(NodeStep::Soaking), now);
+                entry::apply(entry, StepOutcome::Next(NodeStep::Soaking), purpose, now);
             }
             Some(_) => {}
             None => entry.internal.watched_until = None,
@@ -141,7 +143,8 @@ mod tests {
                 "a".to_owned(),
                 Arc::new(parse(&json!({"metadata": metadata}))),
             )];
-            let entries = reopen(&parse(&json!({"a": entry})), &nodes.into(), &owner, at(0));
+            let entries = parse(&json!({"a": entry}));
+            let entries = reopen(&entries, &nodes.into(), &owner, Purpose::Install, at(0));
             assert_eq!(entries["a"].phase, expected, "{metadata}");
         }
     }

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_types::Purpose;
 use api_types::detection::current_boot_state;
 use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{
@@ -25,7 +24,7 @@ use crate::state::text::sentences;
 /// Returns `true` if a node is still going to fall back, or may still come back or be rolled back,
 /// so that the status has to follow it.
 pub(crate) fn are_pending(node_op: &NodeOp) -> bool {
-    node_op.purpose() == Purpose::Install
+    node_op.purpose().boots_new_image()
         && node_op
             .status
             .iter()

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
-use api_types::Purpose;
 use api_types::agent::NodeRole;
 use api_types::conditions::Reason;
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
@@ -497,7 +496,7 @@ fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
 /// one node unchanged, for example because of a PDB, has done no harm. If it stopped, the other
 /// failed nodes would keep the bad image, and nobody may be there to notice.
 fn is_isolated_failure(view: &View<'_>, entry: &NodeStatus) -> bool {
-    view.node_op.purpose() == Purpose::AutomaticRollback
+    view.node_op.purpose().is_automatic_rollback()
         && entry.state.is_some_and(|state| !state.is_changed())
 }
 

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use api_types::Purpose;
 use api_types::agent::{NodeRole, UpgradeCode};
 use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, types};
 use api_types::finished::{Finished, OperationResult};
@@ -354,7 +353,7 @@ fn summary(
     // Other operations finish without their protected nodes. A node gets only one automatic
     // rollback, so that one waits.
     let awaits_protected =
-        !selection.protected.is_empty() && node_op.purpose() == Purpose::AutomaticRollback;
+        !selection.protected.is_empty() && node_op.purpose().is_automatic_rollback();
     let none_is_left =
         (selection.pending.is_empty() && !awaits_protected) || selection.stop.is_some();
     // If the selector matches no node, or all nodes are protected, the operation waits. But if it

@@ -141,7 +141,12 @@ fn phase(step: NodeStep) -> NodePhase {
 }
 
 /// Writes an outcome into the entry. `Timeouts::record` calls this and then updates the timers.
-pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
+pub(crate) fn apply(
+    entry: &mut NodeStatus,
+    outcome: StepOutcome,
+    purpose: Purpose,
+    now: Timestamp,
+) {
     let report = entry.report.clone().unwrap_or_default();
     let watchdog = code_of::<WatchdogBlocker>(&report)
         .map(|blocker| {
@@ -153,7 +158,7 @@ pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp
         .unwrap_or_default();
     entry.internal.wait = None;
     let (reason, message) = match outcome {
-        StepOutcome::InProgress => (None, sentences([activity(entry), &watchdog])),
+        StepOutcome::InProgress => (None, sentences([activity(entry, purpose), &watchdog])),
         StepOutcome::Wait(reason, Explanation { cause, next_step }) => {
             let next_step = next_step.as_deref().or(reason.next_step());
             if next_step.is_some() || !watchdog.is_empty() {
@@ -167,7 +172,7 @@ pub(crate) fn apply(entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp
             entry.phase = phase(step);
             entry.since = Some(Time(now));
             entry.internal.replacements = None;
-            (None, sentences([activity(entry), &watchdog]))
+            (None, sentences([activity(entry, purpose), &watchdog]))
         }
         StepOutcome::Completed(message) => {
             finish(entry, NodePhase::Completed);
@@ -228,14 +233,26 @@ fn finish(entry: &mut NodeStatus, phase: NodePhase) {
 }
 
 /// Says what a node waits for while its step is proceeding normally.
-fn activity(entry: &NodeStatus) -> &'static str {
+fn activity(entry: &NodeStatus, purpose: Purpose) -> &'static str {
+    const SELECTING: &str = "Selecting the previous image for the next boot.";
+    // The user of an upgrade or a rollback has given no command.
+    let (starting, running) = match purpose {
+        Purpose::Command | Purpose::ImageCheck => {
+            ("Creating the Job.", "Waiting for the command to finish.")
+        }
+        Purpose::Install | Purpose::Recovery => (
+            "Preparing to write the image.",
+            "Writing the image to the node.",
+        ),
+        Purpose::Rollback | Purpose::AutomaticRollback => (SELECTING, SELECTING),
+    };
     match entry.step {
         None => "",
         Some(NodeStep::Preflight) => "Pulling images.",
         Some(NodeStep::Waiting) => "Waiting for earlier nodes.",
         Some(NodeStep::Draining) => "Checking whether the node may be disrupted.",
-        Some(NodeStep::Starting) => "Creating the Job.",
-        Some(NodeStep::Running) => "Waiting for the command to finish.",
+        Some(NodeStep::Starting) => starting,
+        Some(NodeStep::Running) => running,
         Some(NodeStep::AwaitingReboot) => "Checking whether the node may reboot.",
         Some(NodeStep::Rebooting) => {
             "The node is rebooting, and has to be Ready with a new boot ID. A shutdown that hangs \
@@ -247,21 +264,6 @@ fn activity(entry: &NodeStatus) -> &'static str {
         }
         Some(NodeStep::Soaking) => "Waiting until the node has been Ready for minReadySeconds.",
     }
-}
-
-/// Replaces the messages about "the command" if that is the node agent, because the user of an
-/// upgrade or a rollback has given no command.
-pub(crate) fn describe_agent_task(entry: &mut NodeStatus, purpose: Purpose) {
-    let is_upgrade = matches!(purpose, Purpose::Install | Purpose::Recovery);
-    let message = match (entry.step, entry.reason) {
-        (Some(NodeStep::Starting), None) if is_upgrade => "Preparing to write the image.",
-        (Some(NodeStep::Running), None) if is_upgrade => "Writing the image to the node.",
-        (Some(NodeStep::Starting | NodeStep::Running), None) if purpose.is_rollback() => {
-            "Selecting the previous image for the next boot."
-        }
-        _ => return,
-    };
-    entry.message = Some(message.to_owned());
 }
 
 /// Returns the warning with this reason.

@@ -448,8 +448,7 @@ impl Timeouts<'_> {
     /// Writes an outcome into the status entry, and updates its timers and its deadline.
     pub(crate) fn record(&self, entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
         let step_before = entry.step;
-        entry::apply(entry, outcome, now);
-        entry::describe_agent_task(entry, self.purpose);
+        entry::apply(entry, outcome, self.purpose, now);
         if is_finished(entry) {
             return;
         }

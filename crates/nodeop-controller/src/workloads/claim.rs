@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use api_types::Purpose;
 use api_types::names::ANNOTATION_UNVERIFIED;
 use api_types::nodeop::{CordonOwner, NodeOp};
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -121,10 +120,8 @@ fn is_in_progress(pass: &ReconcileContext<'_>, node: &Node) -> bool {
 /// Returns `true` if the node waits for the addons wherever their Pods run. The first control-plane
 /// node with a new k3s or k0s rolls out a new CoreDNS, for example, usually to another node.
 pub(super) fn waits_for_addons(node_op: &NodeOp, node: &Node) -> bool {
-    matches!(
-        node_op.purpose(),
-        Purpose::Install | Purpose::AutomaticRollback
-    ) && is_control_plane(node)
+    let purpose = node_op.purpose();
+    (purpose.boots_new_image() || purpose.is_automatic_rollback()) && is_control_plane(node)
 }
 
 /// Replaces the node's counts with cluster-wide counts, and adds the addons and the Pods that are

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use api_types::Purpose;
 use api_types::nodeop::{NodeOp, NodeState, NodeStatus, RebootStatus};
 use api_types::rollback::CHECK_PERSISTENT_FILES;
 use k8s_openapi::api::core::v1::Node;
@@ -136,7 +135,7 @@ pub(crate) async fn fail_suspects(
         };
         let next_step = next_step(pass.node_op, &name, &entry, about_pod);
         let message = sentences([&cause, state, &next_step]);
-        if pass.node_op.purpose() == Purpose::Install {
+        if pass.node_op.purpose().boots_new_image() {
             entry.internal.failure = Some(entry::failure(&cause));
         }
         entry.state = Some(NodeState::Unverified);
@@ -147,6 +146,7 @@ pub(crate) async fn fail_suspects(
         entry::apply(
             &mut entry,
             StepOutcome::failed(WORKLOADS_NOT_READY, message),
+            pass.node_op.purpose(),
             pass.now,
         );
         failed.insert(name, entry);
@@ -216,7 +216,7 @@ fn next_step(node_op: &NodeOp, name: &str, entry: &NodeStatus, about_pod: String
         || entry.has_succeeded();
     if node_op.purpose().is_rollback() && !entry.internal.pod_lacks_image {
         format!("{about_pod} {CHECK_PERSISTENT_FILES}")
-    } else if node_op.purpose() != Purpose::Install {
+    } else if !node_op.purpose().boots_new_image() {
         about_pod
     } else if has_written {
         format!(

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use api_types::Purpose;
 use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus};
 use k8s_openapi::api::core::v1::Node;
@@ -286,7 +285,7 @@ async fn write_claim(
     } else {
         Scheduling::Unchanged
     };
-    let verification = if pass.node_op.purpose() == Purpose::Install {
+    let verification = if pass.node_op.purpose().boots_new_image() {
         Verification::Announce
     } else {
         Verification::Unchanged

@@ -73,7 +73,7 @@ pub(super) async fn finish(
         let may_be_uncordoned = entry.step == Some(NodeStep::Verifying)
             && entry.internal.claim_time.is_some()
             && spec.cordons();
-        let is_automatic_rollback = pass.node_op.purpose() == Purpose::AutomaticRollback;
+        let is_automatic_rollback = pass.node_op.purpose().is_automatic_rollback();
         let cordon = match cordon_after_failure(spec, entry.step, state, (*reason).into(), capacity)
         {
             // The next attempt of the upgrade deletes its rollback, and would lose that cordon.
@@ -125,7 +125,7 @@ pub(super) async fn finish(
         recheck::watch(pass.node_op, entry, pass.now);
     }
     if let StepOutcome::Failed(_, why) = &outcome
-        && pass.node_op.purpose() == Purpose::Install
+        && pass.node_op.purpose().boots_new_image()
     {
         entry.internal.failure = entry
             .state
@@ -239,7 +239,7 @@ fn describe(
             .map(|fallback| fallback.describe(name))
             .or(next_step);
         let afterward = match node.and(entry.state) {
-            Some(NodeState::Down) if purpose == Purpose::Install => {
+            Some(NodeState::Down) if purpose.boots_new_image() => {
                 Some(describe_fallback_of_down_node(entry))
             }
             Some(NodeState::Down) if purpose.is_rollback() => Some(format!(

@@ -174,7 +174,8 @@ async fn finished_plain_job_causes_no_further_pass() {
     let before = world.status();
     let mut after = before.clone();
     let entry = after.node_statuses.get_mut("a").unwrap();
-    crate::state::entry::apply(entry, StepOutcome::Completed(String::new()), world.now());
+    let success = StepOutcome::Completed(String::new());
+    crate::state::entry::apply(entry, success, api_types::Purpose::Command, world.now());
     let spec = crate::testing::node_op(&plain()).spec;
     assert!(after_pass(&spec, &before, &after, None, None, world.now()).is_some());
 }
