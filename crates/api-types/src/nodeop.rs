@@ -11,6 +11,7 @@ use crate::rollout::{FAILURE_MESSAGE, FAILURE_RULE, Rollout};
 use crate::schema::edit::once_started;
 
 mod advanced;
+pub mod advice;
 mod cause;
 mod check;
 mod drain;

@@ -143,31 +143,6 @@ pub fn should_retry(
             .all(|step| is_retry(step) || step == NextStep::FollowCause)
 }
 
-impl NextStep {
-    /// Returns the advice for the message of this node. `None` if the cause has the advice, or if
-    /// it concerns the whole operation, as a retry does.
-    pub fn describe(self, node: &str) -> Option<String> {
-        match self {
-            Self::Retry | Self::FollowCause | Self::Wait => None,
-            Self::SetWorkingImage => Some("Set spec.image to a working image.".to_owned()),
-            Self::CheckRegistry => Some(
-                "Check the Pod's image and its registry, and retry. If only upgraded nodes cannot \
-                 pull it, fix spec.image."
-                    .to_owned(),
-            ),
-            Self::CheckWorkload => Some(
-                "If the workload has a problem of its own, repair it and retry. Otherwise, set \
-                 spec.image to a working image."
-                    .to_owned(),
-            ),
-            Self::RollBack => Some(format!(
-                "Run `kubectl kairos rollback {node}` unless you already have, and set spec.image \
-                 to a working image."
-            )),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};

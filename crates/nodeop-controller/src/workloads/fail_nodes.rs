@@ -1,9 +1,8 @@
-//! Fails the nodes on which Pods do not start, and says what to do about them.
+//! Fails the nodes on which Pods do not start.
 
 use std::collections::BTreeMap;
 
-use api_types::nodeop::{NodeOp, NodeState, NodeStatus, RebootStatus};
-use api_types::rollback::CHECK_PERSISTENT_FILES;
+use api_types::nodeop::{NodeOp, NodeState, NodeStatus, advice};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -209,21 +208,8 @@ fn about_pod(evidence: &[Evidence<'_>]) -> String {
 }
 
 fn next_step(node_op: &NodeOp, name: &str, entry: &NodeStatus, about_pod: String) -> String {
-    // Suggest a rollback only if this attempt has rebooted the node, or verifies it again after an
-    // earlier one. On a node that was skipped, it would boot a passive image of unknown age.
-    let has_written = entry.reboot_status == Some(RebootStatus::Completed)
-        || entry.internal.recheck.is_some()
-        || entry.has_succeeded();
-    if node_op.purpose().is_rollback() && !entry.internal.pod_lacks_image {
-        format!("{about_pod} {CHECK_PERSISTENT_FILES}")
-    } else if !node_op.purpose().boots_new_image() {
-        about_pod
-    } else if has_written {
-        format!(
-            "{about_pod} If the OS is the cause, fix spec.image or run `kubectl kairos rollback \
-             {name}`."
-        )
-    } else {
-        format!("{about_pod} If the OS is the cause, fix spec.image.")
+    match advice::for_workloads(node_op.purpose(), name, entry) {
+        Some(about_node) => format!("{about_pod} {about_node}"),
+        None => about_pod,
     }
 }

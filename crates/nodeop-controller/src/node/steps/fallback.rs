@@ -1,6 +1,6 @@
 //! What the steps do and say about a node that has failed in an upgrade.
 
-use api_types::agent::{UpgradeCode, WatchdogBlocker, code_of};
+use api_types::agent::UpgradeCode;
 use api_types::nodeop::{NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
@@ -66,27 +66,4 @@ pub(super) async fn skip_if_uncordoned(
     Ok(Some(StepOutcome::Skipped(
         "The node was uncordoned after its failure, so it keeps its image.".to_owned(),
     )))
-}
-
-/// Says how a node that has not come back from its reboot gets to its previous image. Without a
-/// watchdog, Kairos falls back only if the system does not boot.
-pub(super) fn describe_fallback_of_down_node(entry: &NodeStatus) -> String {
-    let report = entry.report.as_deref().unwrap_or_default();
-    let blocker = code_of::<WatchdogBlocker>(report);
-    let select = match blocker {
-        Some(WatchdogBlocker::TrustedBoot) => "kairos-agent bootentry --select fallback",
-        _ => "grub2-editenv /oem/grubenv set next_entry=fallback",
-    };
-    let by_hand = format!("To boot the previous image, run `{select} && reboot` on the node.");
-    match blocker {
-        Some(blocker @ WatchdogBlocker::KubernetesChange) => format!(
-            "The node does not fall back by itself ({blocker}). Do not boot the previous image \
-             unless you also restore a snapshot of the datastore."
-        ),
-        Some(blocker) => format!("The node does not fall back by itself ({blocker}). {by_hand}"),
-        None if code_of(report) == Some(UpgradeCode::WatchdogArmed) => {
-            "If the new image hangs, the node falls back after up to three power cycles.".to_owned()
-        }
-        None => by_hand,
-    }
 }

@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use api_types::Purpose;
 use api_types::nodeop::{
     CordonOwner, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
+    advice,
 };
-use api_types::rollback::CHECK_PERSISTENT_FILES;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::text::one_line;
 
-use super::fallback::describe_fallback_of_down_node;
 use crate::annotations::claims::Cordon;
 use crate::annotations::marks::{self, Service};
 use crate::annotations::verification;
@@ -211,20 +210,12 @@ fn describe(
     };
     let complete = |why: Explanation| {
         let facts = describe_node(purpose, node, entry, was_cordoned);
-        let next_step = match (why.next_step, entry.state.zip(reason)) {
+        let next_step = match (why.next_step, reason) {
             // The node agent and the soak name the next step themselves.
             (Some(next_step), _) => Some(one_line(&next_step, MAX_NEXT_STEP_BYTES)),
-            (None, Some((_, NodeReason::VerifyFailed))) if purpose.is_rollback() => {
-                Some(CHECK_PERSISTENT_FILES.to_owned())
-            }
-            // One step later, the Job may exist although the status does not show it yet.
-            (None, Some((_, NodeReason::NodeReplaced)))
-                if entry.step == Some(NodeStep::Draining) =>
-            {
-                let advice = "Nothing ran there, and a retry continues with the remaining nodes.";
-                Some(advice.to_owned())
-            }
-            (None, Some((state, reason))) => next_step(state, reason).map(str::to_owned),
+            (None, Some(reason)) => advice::for_failure(purpose, entry, reason)
+                .or_else(|| WaitReason::from_node_reason(reason)?.next_step())
+                .map(str::to_owned),
             (None, None) if entry.cordon == Some(CordonOwner::EarlierOperation) => {
                 Some(format!("If it works, run `kubectl uncordon {name}`"))
             }
@@ -238,15 +229,9 @@ fn describe(
         let next_step = fallback
             .map(|fallback| fallback.describe(name))
             .or(next_step);
-        let afterward = match node.and(entry.state) {
-            Some(NodeState::Down) if purpose.boots_new_image() => {
-                Some(describe_fallback_of_down_node(entry))
-            }
-            Some(NodeState::Down) if purpose.is_rollback() => Some(format!(
-                "Once it is Ready, `kubectl kairos rollback {name}` verifies and uncordons it"
-            )),
-            _ => None,
-        };
+        let afterward = node
+            .filter(|_| entry.state == Some(NodeState::Down))
+            .and_then(|_| advice::for_down_node(purpose, name, entry));
         let rest = [facts, next_step, afterward];
         let rest = sentences(rest.iter().flatten().map(String::as_str));
         if rest.is_empty() {
@@ -431,33 +416,6 @@ fn describe_cordon(owner: CordonOwner) -> &'static str {
     }
 }
 
-/// Returns the next step, unless the cause names one.
-fn next_step(state: NodeState, reason: NodeReason) -> Option<&'static str> {
-    Some(match (state, reason) {
-        (NodeState::NotRebooted, NodeReason::RebootTimedOut) => {
-            "Reboot it yourself while it is drained."
-        }
-        (NodeState::NotRebooted, NodeReason::ControlPlaneNotReady) => {
-            "Do not reboot it before you have repaired the node that is down."
-        }
-        (NodeState::NotRebooted, NodeReason::DrainTimedOut) => {
-            "Do not reboot it, because it still has Pods."
-        }
-        (NodeState::Down, NodeReason::RebootTimedOut | NodeReason::RequestRejected) => {
-            "Check its console, power and network."
-        }
-        (_, NodeReason::VerifyFailed) => "Repair the node or roll back the change.",
-        (_, NodeReason::DrainForbidden) => {
-            "Relax that PDB or option, add a replica, or delete the Pod."
-        }
-        (_, NodeReason::DrainTimedOut) => "Unblock the Pods, or raise drainOptions.timeoutSeconds.",
-        (_, NodeReason::JobDeleted | NodeReason::NodeReplaced) => {
-            "Check on the machine whether the command ran."
-        }
-        _ => WaitReason::from_node_reason(reason)?.next_step()?,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -494,21 +452,6 @@ mod tests {
             ),
         ] {
             assert_eq!(cordon(&spec, step, reason, Capacity::Elsewhere), expected);
-        }
-    }
-
-    #[test]
-    fn manual_reboot_is_advised_only_after_timeout() {
-        for (reason, expected) in [
-            (NodeReason::RebootTimedOut, "Reboot it yourself"),
-            (NodeReason::ControlPlaneNotReady, "Do not reboot it"),
-            (NodeReason::NodeNotReady, ""),
-            (NodeReason::DrainTimedOut, "still has Pods"),
-        ] {
-            let advice = next_step(NodeState::NotRebooted, reason).unwrap_or_default();
-            assert!(advice.contains(expected), "{advice}");
-            let is_manual = advice.contains("yourself");
-            assert_eq!(is_manual, reason == NodeReason::RebootTimedOut);
         }
     }
 

@@ -1,0 +1,149 @@
+//! The advice in the messages about a failed node. Pure.
+//!
+//! The functions advise at the time of the failure, unless its cause names a next step, as the node
+//! agent does. Once the node has fallen back, come back or been rolled back, the [`NextStep`] of
+//! [`FailedNode::assess`](super::FailedNode::assess) replaces their advice.
+
+use super::{NextStep, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
+use crate::Purpose;
+use crate::agent::{UpgradeCode, WatchdogBlocker, code_of};
+use crate::rollback::CHECK_PERSISTENT_FILES;
+
+/// Returns the next step for a node that is failing for this reason. `entry` still has its step,
+/// and already has its state. `None` if there is none, or if that of the expired wait applies.
+pub fn for_failure(
+    purpose: Purpose,
+    entry: &NodeStatus,
+    reason: NodeReason,
+) -> Option<&'static str> {
+    Some(match (entry.state?, reason) {
+        (NodeState::NotRebooted, NodeReason::RebootTimedOut) => {
+            "Reboot it yourself while it is drained."
+        }
+        (NodeState::NotRebooted, NodeReason::ControlPlaneNotReady) => {
+            "Do not reboot it before you have repaired the node that is down."
+        }
+        (NodeState::NotRebooted, NodeReason::DrainTimedOut) => {
+            "Do not reboot it, because it still has Pods."
+        }
+        (NodeState::Down, NodeReason::RebootTimedOut | NodeReason::RequestRejected) => {
+            "Check its console, power and network."
+        }
+        (_, NodeReason::VerifyFailed) if purpose.is_rollback() => CHECK_PERSISTENT_FILES,
+        (_, NodeReason::VerifyFailed) => "Repair the node or roll back the change.",
+        (_, NodeReason::DrainForbidden) => {
+            "Relax that PDB or option, add a replica, or delete the Pod."
+        }
+        (_, NodeReason::DrainTimedOut) => "Unblock the Pods, or raise drainOptions.timeoutSeconds.",
+        // One step later, the Job may exist although the status does not show it yet.
+        (_, NodeReason::NodeReplaced) if entry.step == Some(NodeStep::Draining) => {
+            "Nothing ran there, and a retry continues with the remaining nodes."
+        }
+        (_, NodeReason::JobDeleted | NodeReason::NodeReplaced) => {
+            "Check on the machine whether the command ran."
+        }
+        _ => return None,
+    })
+}
+
+/// Returns what to do about a node whose workloads are not back, if its Pod is not the cause.
+pub fn for_workloads(purpose: Purpose, node: &str, entry: &NodeStatus) -> Option<String> {
+    // Suggest a rollback only if this attempt has rebooted the node, or verifies it again after an
+    // earlier one. On a node that was skipped, it would boot a passive image of unknown age.
+    let has_written = entry.reboot_status == Some(RebootStatus::Completed)
+        || entry.internal.recheck.is_some()
+        || entry.has_succeeded();
+    match purpose {
+        Purpose::Install if has_written => Some(format!(
+            "If the OS is the cause, fix spec.image or run `kubectl kairos rollback {node}`."
+        )),
+        Purpose::Install => Some("If the OS is the cause, fix spec.image.".to_owned()),
+        Purpose::Rollback | Purpose::AutomaticRollback => {
+            (!entry.internal.pod_lacks_image).then(|| CHECK_PERSISTENT_FILES.to_owned())
+        }
+        Purpose::Command | Purpose::ImageCheck | Purpose::Recovery => None,
+    }
+}
+
+/// Returns what follows once a node that has not come back from its reboot is within reach.
+pub fn for_down_node(purpose: Purpose, node: &str, entry: &NodeStatus) -> Option<String> {
+    match purpose {
+        Purpose::Install => Some(describe_fallback(entry)),
+        Purpose::Rollback | Purpose::AutomaticRollback => Some(format!(
+            "Once it is Ready, `kubectl kairos rollback {node}` verifies and uncordons it"
+        )),
+        Purpose::Command | Purpose::ImageCheck | Purpose::Recovery => None,
+    }
+}
+
+/// Says how a node that has not come back from its reboot gets to its previous image. Without a
+/// watchdog, Kairos falls back only if the system does not boot.
+fn describe_fallback(entry: &NodeStatus) -> String {
+    let report = entry.report.as_deref().unwrap_or_default();
+    let blocker = code_of::<WatchdogBlocker>(report);
+    let select = match blocker {
+        Some(WatchdogBlocker::TrustedBoot) => "kairos-agent bootentry --select fallback",
+        _ => "grub2-editenv /oem/grubenv set next_entry=fallback",
+    };
+    let by_hand = format!("To boot the previous image, run `{select} && reboot` on the node.");
+    match blocker {
+        Some(blocker @ WatchdogBlocker::KubernetesChange) => format!(
+            "The node does not fall back by itself ({blocker}). Do not boot the previous image \
+             unless you also restore a snapshot of the datastore."
+        ),
+        Some(blocker) => format!("The node does not fall back by itself ({blocker}). {by_hand}"),
+        None if code_of(report) == Some(UpgradeCode::WatchdogArmed) => {
+            "If the new image hangs, the node falls back after up to three power cycles.".to_owned()
+        }
+        None => by_hand,
+    }
+}
+
+impl NextStep {
+    /// Returns the advice for the message of this node. `None` if the cause has the advice, or if
+    /// it concerns the whole operation, as a retry does.
+    pub fn describe(self, node: &str) -> Option<String> {
+        match self {
+            Self::Retry | Self::FollowCause | Self::Wait => None,
+            Self::SetWorkingImage => Some("Set spec.image to a working image.".to_owned()),
+            Self::CheckRegistry => Some(
+                "Check the Pod's image and its registry, and retry. If only upgraded nodes cannot \
+                 pull it, fix spec.image."
+                    .to_owned(),
+            ),
+            Self::CheckWorkload => Some(
+                "If the workload has a problem of its own, repair it and retry. Otherwise, set \
+                 spec.image to a working image."
+                    .to_owned(),
+            ),
+            Self::RollBack => Some(format!(
+                "Run `kubectl kairos rollback {node}` unless you already have, and set spec.image \
+                 to a working image."
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn manual_reboot_is_advised_only_after_timeout() {
+        for (reason, expected) in [
+            (NodeReason::RebootTimedOut, "Reboot it yourself"),
+            (NodeReason::ControlPlaneNotReady, "Do not reboot it"),
+            (NodeReason::NodeNotReady, ""),
+            (NodeReason::DrainTimedOut, "still has Pods"),
+        ] {
+            let entry = NodeStatus {
+                state: Some(NodeState::NotRebooted),
+                ..NodeStatus::default()
+            };
+            let advice = for_failure(Purpose::Command, &entry, reason).unwrap_or_default();
+            assert!(advice.contains(expected), "{advice}");
+            let is_manual = advice.contains("yourself");
+            assert_eq!(is_manual, reason == NodeReason::RebootTimedOut);
+        }
+    }
+}
