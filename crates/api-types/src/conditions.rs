@@ -75,16 +75,19 @@ pub fn add_kstatus(conditions: &mut Vec<Condition>) {
 }
 
 /// Makes the reason in the conditions of [`add_kstatus`] more specific. `Running` becomes what the
-/// nodes wait for, such as `DrainBlocked`. `NodeFailed`, `Stopped` and `RolledBack` become the
-/// cause of the failure, such as `FellBack`. The other conditions keep the reason of the whole
-/// operation.
+/// nodes wait for, such as `DrainBlocked`, and so does `RollingBack` if that needs attention.
+/// `NodeFailed`, `Stopped` and `RolledBack` become the cause of the failure, such as `FellBack`.
+/// The other conditions keep the reason of the whole operation.
 pub fn refine_reason(conditions: &mut [Condition], nodes: &BTreeMap<String, NodeStatus>) {
     for condition in conditions {
         if ![types::READY, types::RECONCILING, types::STALLED].contains(&&*condition.type_) {
             continue;
         }
         let specific = match Reason::from_condition(condition) {
-            Some(Reason::Running) => common_wait(nodes),
+            Some(Reason::Running) => common_wait(nodes).map(<&str>::from),
+            Some(Reason::RollingBack) => common_wait(nodes)
+                .filter(|wait| wait.needs_attention())
+                .map(<&str>::from),
             Some(Reason::NodeFailed | Reason::Stopped | Reason::RolledBack) => {
                 main_failure(nodes).and_then(|(_, node)| node.cause())
             }

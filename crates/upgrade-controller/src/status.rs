@@ -23,9 +23,7 @@ use operator_runtime::text::one_line;
 
 pub(crate) use after_last_node::with_after_last_node;
 pub(crate) use coverage::{Results, with_coverage};
-pub(crate) use rollback::{
-    copy_message_to_conditions, follow_fallbacks, may_have_booted_image, with_rollback,
-};
+pub(crate) use rollback::{copy_message_to_conditions, follow_fallbacks, with_rollback};
 pub(crate) use transitions::{Report, reports};
 
 /// Maximum length of a condition's message, in bytes.
@@ -346,7 +344,11 @@ pub(crate) fn set(
         }
     }
     add_kstatus(&mut status.conditions);
-    refine_reason(&mut status.conditions, &status.node_statuses);
+    let nodes = match (reason, &status.rollback) {
+        (Reason::RollingBack, Some(rollback)) => &rollback.nodes,
+        _ => &status.node_statuses,
+    };
+    refine_reason(&mut status.conditions, nodes);
     status.target_version = Some(target_version(&upgrade.spec.image));
     status.observed_generation = generation;
     status.message = Some(message.to_owned());

@@ -113,9 +113,9 @@ pub fn held_up_nodes(nodes: &BTreeMap<String, NodeStatus>) -> Vec<(&String, &Nod
 }
 
 /// Returns the reason of the first of [`held_up_nodes`].
-pub(crate) fn common_wait(nodes: &BTreeMap<String, NodeStatus>) -> Option<&str> {
+pub(crate) fn common_wait(nodes: &BTreeMap<String, NodeStatus>) -> Option<NodeReason> {
     let (_, node) = *held_up_nodes(nodes).first()?;
-    node.reason.map(<&str>::from)
+    node.reason
 }
 
 #[cfg(test)]
@@ -188,7 +188,7 @@ mod tests {
             ),
         ] {
             let nodes = nodes(json!({"a": first, "b": second}));
-            assert_eq!(common_wait(&nodes), expected, "{nodes:?}");
+            assert_eq!(common_wait(&nodes).map(<&str>::from), expected, "{nodes:?}");
         }
     }
 }

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use super::NodeReason;
 use super::cause::main_failure;
 use super::fallback::FallbackPhase;
 use super::status::{NodePhase, NodeState, NodeStatus, RebootStatus};
@@ -119,9 +120,24 @@ fn own_state(entry: &NodeStatus) -> FailedState {
         _ if fallback == Some(FallbackPhase::Pending) => FailedState::AboutToFallBack,
         Some(NodeState::NotStarted | NodeState::Unchanged) => FailedState::Unchanged,
         Some(NodeState::Down) => FailedState::Down,
-        Some(NodeState::Unverified) => FailedState::OnFailedImage,
-        _ if entry.reboot_status == Some(RebootStatus::Completed) => FailedState::OnFailedImage,
-        Some(NodeState::Changed | NodeState::NotRebooted) | None => FailedState::NotBooted,
+        _ if entry.has_booted_change() => FailedState::OnFailedImage,
+        _ => FailedState::NotBooted,
+    }
+}
+
+impl NodeStatus {
+    /// Returns `true` if the node has failed, and runs the image or has fallen back from it. A node
+    /// that has not rebooted still runs its previous image, and nothing can run on one that is
+    /// down.
+    pub fn may_have_booted_image(&self) -> bool {
+        self.has_failed_after_command()
+            && self.has_booted_change()
+            && self.reason != Some(NodeReason::NodeReplaced)
+    }
+
+    fn has_booted_change(&self) -> bool {
+        self.state == Some(NodeState::Unverified)
+            || self.reboot_status == Some(RebootStatus::Completed)
     }
 }
 

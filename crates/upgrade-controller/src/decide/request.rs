@@ -17,7 +17,7 @@ use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::change::{Change, Edit, is_retry};
-use crate::status::{is_terminal, may_have_booted_image};
+use crate::status::is_terminal;
 
 /// Returns `true` if the upgrade requests work that the latest NodeOp does not cover.
 pub(crate) fn needs_new_node_op(upgrade: &NodeOpUpgrade) -> bool {
@@ -95,7 +95,10 @@ pub(super) fn requests_late_rollback(upgrade: &NodeOpUpgrade) -> bool {
         && upgrade.status.as_ref().is_some_and(|status| {
             is_terminal(status)
                 && status.rollback.is_none()
-                && status.node_statuses.values().any(may_have_booted_image)
+                && status
+                    .node_statuses
+                    .values()
+                    .any(NodeStatus::may_have_booted_image)
         })
 }
 

@@ -26,7 +26,7 @@ use super::plan::{
 };
 use super::request::requests_late_rollback;
 use crate::objects::node_op::{rollback_name, rollback_node_op, updated_rollback_spec};
-use crate::status::{self, may_have_booted_image};
+use crate::status;
 
 /// Continues an upgrade whose request needs no new NodeOp. `status` and `then` are the result that
 /// the upgrade would have without a rollback.
@@ -95,7 +95,7 @@ fn begin(observed: &Observed<'_>, status: &NodeOpUpgradeStatus) -> Option<Follow
         nodes: status
             .node_statuses
             .iter()
-            .filter(|(_, entry)| may_have_booted_image(entry))
+            .filter(|(_, entry)| entry.may_have_booted_image())
             .map(|(name, entry)| (name.clone(), first_state(entry)))
             .collect(),
         ..FollowUpStatus::default()

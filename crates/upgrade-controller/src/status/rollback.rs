@@ -7,8 +7,8 @@
 
 use api_types::conditions::{Reason, types};
 use api_types::nodeop::{
-    CordonOwner, FailedNode, FailedState, FallbackPhase, NodeOp, NodePhase, NodeReason, NodeState,
-    NodeStatus, RebootStatus, held_up_nodes, main_failure,
+    CordonOwner, FailedNode, FailedState, FallbackPhase, NodeOp, NodePhase, NodeReason, NodeStatus,
+    main_failure,
 };
 use api_types::nodeopupgrade::{
     Deferral, FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase,
@@ -23,19 +23,11 @@ use super::{MAX_CONDITION_MESSAGE_BYTES, set};
 /// Maximum number of names in a list of nodes. The others are counted.
 const MAX_NAMES: usize = 3;
 
-/// Returns `true` if the node has failed, and runs the image or has fallen back from it. A node
-/// that has not rebooted still runs its previous image, and nothing can run on one that is down.
-pub(crate) fn may_have_booted_image(entry: &NodeStatus) -> bool {
-    let has_booted = entry.state == Some(NodeState::Unverified)
-        || entry.reboot_status == Some(RebootStatus::Completed);
-    entry.has_failed_after_command() && has_booted && entry.reason != Some(NodeReason::NodeReplaced)
-}
-
 /// Says that the failed nodes are going to be rolled back, while other nodes are still in progress.
 /// Their messages would otherwise advise a rollback by hand.
 pub(super) fn announce(status: &mut NodeOpUpgradeStatus) {
     for (name, entry) in &mut status.node_statuses {
-        if may_have_booted_image(entry) {
+        if entry.may_have_booted_image() {
             entry.message = Some(format!(
                 "{}. The node is rolled back once no other node is in progress.{}",
                 failure(entry),
@@ -256,30 +248,9 @@ fn in_progress(
     let wait = conditions::find(&reported.conditions, types::PROGRESSING)
         .filter(|condition| condition.status != "True")
         .and_then(Reason::from_condition);
-    if let Some(wait) = wait {
-        return set(status, upgrade, None, wait, &message, now);
-    }
-    let progressing = Some(types::PROGRESSING);
-    let mut status = set(
-        status,
-        upgrade,
-        progressing,
-        Reason::RollingBack,
-        &message,
-        now,
-    );
-    let problem = held_up_nodes(&reported.node_statuses)
-        .first()
-        .and_then(|(_, entry)| entry.reason)
-        .filter(|reason| reason.needs_attention());
-    for condition in &mut status.conditions {
-        if let Some(problem) = problem
-            && [types::READY, types::RECONCILING].contains(&&*condition.type_)
-        {
-            <&str>::from(problem).clone_into(&mut condition.reason);
-        }
-    }
-    status
+    let progressing = wait.is_none().then_some(types::PROGRESSING);
+    let reason = wait.unwrap_or(Reason::RollingBack);
+    set(status, upgrade, progressing, reason, &message, now)
 }
 
 fn finished(
