@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::Node;
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
+use crate::NodeExt as _;
 use crate::names::LABEL_BOOT_STATE;
 
 /// Annotation on a Node: a JSON object about the last detection, with its [`DetectionResult`] in
@@ -34,9 +35,9 @@ impl DetectionResult {
 /// reboot, the label keeps its value until the next detection succeeds.
 pub fn current_boot_state(node: &Node) -> Option<&str> {
     let last = Annotation::from_node(node)?;
-    let boot = &node.status.as_ref()?.node_info.as_ref()?.boot_id;
+    let boot = node.boot_id().unwrap_or_default();
     let state = node.metadata.labels.as_ref()?.get(LABEL_BOOT_STATE)?;
-    (last.result == DetectionResult::Kairos && last.boot == *boot).then_some(state)
+    (last.result == DetectionResult::Kairos && last.boot == boot).then_some(state)
 }
 
 /// The part of [`ANNOTATION_DETECTED`] that other programs read.

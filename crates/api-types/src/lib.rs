@@ -13,6 +13,7 @@
 //! | [`monitoring`] | what the metrics of NodeOps and upgrades say about a status |
 //! | [`agent`] | the arguments and result codes of the node agent |
 //! | [`finished`], [`next_boot`] | annotations that outlive a status |
+//! | [`NodeExt`], [`PodExt`] | the questions that all programs ask about a Node or a Pod |
 //! | [`crds`] | the CRDs, with their defaults and CEL validation rules |
 //!
 //! The CRDs and `docs/reference` are generated from these types by `cargo xtask generate`, so the
@@ -42,11 +43,13 @@ mod image_reference;
 pub mod monitoring;
 pub mod names;
 pub mod next_boot;
+mod node;
 mod node_reason;
 pub mod nodeop;
 pub mod nodeopupgrade;
 mod operation_reason;
 pub mod osartifact;
+mod pod;
 mod purpose;
 mod resources;
 pub mod rollback;
@@ -55,9 +58,11 @@ mod schema;
 
 pub use concurrency::NodeCount;
 pub use image_reference::ImageReference;
+pub use node::{NodeExt, identifier};
 pub use nodeop::{NodeOp, NodeOpSpec, NodeOpStatus};
 pub use nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeSpec, NodeOpUpgradeStatus};
 pub use osartifact::{OSArtifact, OSArtifactSpec, OSArtifactStatus};
+pub use pod::PodExt;
 pub use purpose::{IMAGE_CHECK_COMMAND, Purpose};
 pub use resources::PodResources;
 

@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use serde::{Deserialize, Serialize};
 
+use crate::NodeExt as _;
 use crate::names::ANNOTATION_NEXT_BOOT;
 
 /// Maximum size of the annotation, in bytes. The value is untrusted, because a kubelet can write it
@@ -46,7 +47,7 @@ impl NextBoot {
             return None;
         }
         let next_boot: Self = serde_json::from_str(value).ok()?;
-        let current = &node.status.as_ref()?.node_info.as_ref()?.boot_id;
+        let current = &node.info()?.boot_id;
         let is_printable = !next_boot.to_string().contains(char::is_control);
         (next_boot.boot_id == *current && is_printable).then_some(next_boot)
     }

@@ -7,6 +7,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use crate::concurrency::NodeCount;
+use crate::nodeop::NodeStatus;
 
 /// Longer than any duration that the schema accepts. It prevents overflows in time arithmetic.
 const MAX_DURATION: SignedDuration = SignedDuration::from_hours(20_000);
@@ -82,6 +83,15 @@ pub struct Rollout {
 }
 
 impl Rollout {
+    /// Returns what `excludeNodes` of a later NodeOp has for a node that is done. If new nodes are
+    /// included, that is its UID, so that a Node that registers again counts as new.
+    pub fn exclusion(&self, name: &str, entry: &NodeStatus) -> String {
+        let uid = entry.internal.node_uid.as_deref();
+        uid.filter(|_| self.include_new_nodes)
+            .unwrap_or(name)
+            .to_owned()
+    }
+
     /// Returns the seconds for which a node waits for workloads. 0 means that it does not.
     pub fn workload_timeout(&self) -> i32 {
         self.workload_timeout_seconds

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api_types::NodeExt as _;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::Resource as _;
 use kube::api::DeleteParams;
@@ -83,7 +84,7 @@ async fn start_pod(context: &Context, node: &Node, mounts: Mounts) -> anyhow::Re
         .map_err(|error| explain_rejection(error, namespace))?;
     tracing::debug!(?mounts, "created the detection Pod");
     let running = Detection::Running {
-        boot_id: node::boot_id(node).to_owned(),
+        boot_id: node.boot_id().unwrap_or_default().to_owned(),
         mounts,
         since: Instant::now(),
     };
@@ -123,7 +124,7 @@ async fn finish(context: &Context, node: &Node, detected: Detected) {
         let object = node.object_ref(&());
         context.requests.publish(object, "Detect", report).await;
     }
-    let boot_id = node::boot_id(node).to_owned();
+    let boot_id = node.boot_id().unwrap_or_default().to_owned();
     let finished = Detection::Finished {
         boot_id,
         detected,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api_types::NodeExt as _;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kairos_host::boot::BootState;
@@ -55,7 +56,7 @@ pub(crate) fn decide(observed: &Observed) -> Action {
     match &observed.detection {
         // A result from before a reboot may describe another system.
         Some(Detection::Running { boot_id, .. } | Detection::Finished { boot_id, .. })
-            if boot_id != node::boot_id(node) || node::is_disabled(node) =>
+            if boot_id != node.boot_id().unwrap_or_default() || node::is_disabled(node) =>
         {
             Action::Cancel
         }

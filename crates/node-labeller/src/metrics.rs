@@ -1,5 +1,6 @@
 //! The metrics of this controller: counters that start at 0, and the series that describe nodes.
 
+use api_types::NodeExt as _;
 use api_types::detection::DetectionResult;
 use api_types::names::{LABEL_MANAGED, VALUE_TRUE};
 use api_types::next_boot::NextBoot;
@@ -56,7 +57,7 @@ fn describe(node: &Node) -> ObjectSeries {
     let label = |name: &str| node.labels().get(&format!("kairos.io/{name}"));
     let annotation = |name: &str| node.annotations().get(&format!("kairos.io/{name}"));
     let object = Labels::default().with("node", &node.metadata.name);
-    let kubelet = node::system(node).map(|system| &system.kubelet_version);
+    let kubelet = node.info().map(|system| &system.kubelet_version);
     let info = object
         .clone()
         .with("release", label("release"))
@@ -79,10 +80,9 @@ fn describe(node: &Node) -> ObjectSeries {
 }
 
 fn status(node: &Node) -> &'static str {
-    let unschedulable = node.spec.as_ref().and_then(|spec| spec.unschedulable);
-    if !node::is_ready(node) {
+    if !node.is_ready() {
         "NotReady"
-    } else if unschedulable == Some(true) {
+    } else if node.is_cordoned() {
         "Cordoned"
     } else {
         "Ready"

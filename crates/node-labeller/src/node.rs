@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api_types::NodeExt as _;
 use api_types::detection::{ANNOTATION_DETECTED, DetectionResult};
 use api_types::names::{LABEL_MANAGED, VALUE_FALSE, VALUE_TRUE};
-use k8s_openapi::api::core::v1::{Node, NodeSystemInfo};
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use serde::{Deserialize, Serialize};
@@ -63,11 +64,10 @@ pub(crate) fn trim(node: &mut Node) {
 
 /// Returns when the node needs a detection.
 pub(crate) fn next_detection(node: &Node, now: Timestamp) -> Due {
-    let is_linux = system(node).is_some_and(|system| system.operating_system == "linux");
-    // A virtual kubelet reports Linux, but has no host whose files a Pod could read.
-    let node_type = node.labels().get("type");
-    let is_virtual = node_type.is_some_and(|value| value == "virtual-kubelet");
-    if is_disabled(node) || !is_linux || is_virtual || !is_ready(node) {
+    let is_linux = node
+        .info()
+        .is_some_and(|system| system.operating_system == "linux");
+    if is_disabled(node) || !is_linux || node.is_virtual() || !node.is_ready() {
         return Due::Never;
     }
     let Some(last) = last_detection(node) else {
@@ -90,13 +90,6 @@ pub(crate) fn next_detection(node: &Node, now: Timestamp) -> Due {
     }
 }
 
-pub(crate) fn is_ready(node: &Node) -> bool {
-    node.status
-        .iter()
-        .flat_map(|status| status.conditions.iter().flatten())
-        .any(|found| found.type_ == "Ready" && found.status == "True")
-}
-
 /// Returns the number of consecutive failed detections in the node's current boot.
 pub(crate) fn failures(node: &Node) -> u32 {
     last_detection(node).map_or(0, |last| last.failures)
@@ -112,17 +105,7 @@ pub(crate) fn is_disabled(node: &Node) -> bool {
 fn last_detection(node: &Node) -> Option<LastDetection> {
     let text = node.annotations().get(ANNOTATION_DETECTED)?;
     let last: LastDetection = serde_json::from_str(text).ok()?;
-    (last.boot == boot_id(node)).then_some(last)
-}
-
-/// Returns what the kubelet reports about the node's system.
-pub(crate) fn system(node: &Node) -> Option<&NodeSystemInfo> {
-    node.status.as_ref()?.node_info.as_ref()
-}
-
-/// Returns the node's boot ID, which is empty until its kubelet reports one.
-pub(crate) fn boot_id(node: &Node) -> &str {
-    system(node).map_or("", |system| &system.boot_id)
+    (last.boot == node.boot_id().unwrap_or_default()).then_some(last)
 }
 
 /// Returns the message for a failed detection. `own_architecture` is the controller's architecture,
@@ -134,7 +117,7 @@ pub(crate) fn failure_message(node: &Node, cause: &str, own_architecture: &str) 
         "aarch64" => "arm64",
         other => other,
     };
-    let architecture = system(node).map_or("", |system| &system.architecture);
+    let architecture = node.architecture();
     let next_step = if architecture.is_empty() || architecture == own {
         String::new()
     } else {
@@ -153,7 +136,7 @@ pub(crate) fn patch<E>(node: &Node, detected: &Result<Values, E>, now: Timestamp
     let failures = failures(node);
     let last = LastDetection {
         at: Timestamp::from_second(now.as_second()).unwrap_or(now),
-        boot: boot_id(node).to_owned(),
+        boot: node.boot_id().unwrap_or_default().to_owned(),
         result: result_of(detected),
         failures: if detected.is_err() {
             failures.saturating_add(1)
@@ -198,6 +181,7 @@ fn label_value(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use k8s_openapi::api::core::v1::NodeSystemInfo;
 
     /// Returns a Node that is Ready, in this boot, and with these labels and annotations.
     fn node(boot: &str, metadata: &Value) -> Node {

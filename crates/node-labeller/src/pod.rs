@@ -1,6 +1,7 @@
 //! Builds the detection Pod and interprets its status. Pure functions.
 
 use anyhow::{Context as _, anyhow};
+use api_types::PodExt as _;
 use k8s_openapi::api::core::v1::{ContainerState, Node, Pod};
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
@@ -136,13 +137,7 @@ pub(crate) fn wait_reason(pod: &Pod) -> String {
 
 /// Returns the state of our container. A service mesh, for example, may have injected others.
 fn container(pod: &Pod) -> Option<&ContainerState> {
-    let ours = pod
-        .status
-        .as_ref()?
-        .container_statuses
-        .iter()
-        .flatten()
-        .find(|status| status.name == CONTAINER)?;
+    let ours = pod.app_statuses().find(|status| status.name == CONTAINER)?;
     ours.state.as_ref()
 }
 

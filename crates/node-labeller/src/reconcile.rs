@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use api_types::NodeExt as _;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::ListParams;
 use kube::runtime::reflector::{ObjectRef, Store};
@@ -16,7 +17,7 @@ use crate::act::{Outcome, act, cancel};
 use crate::context::Context;
 use crate::decide::{Observed, decide};
 use crate::detections::{Detection, NodeId};
-use crate::{node, pod};
+use crate::pod;
 
 /// Requeue delay after a conflict. The watch event for the other change usually comes sooner.
 const AFTER_CONFLICT: Duration = Duration::from_secs(1);
@@ -42,7 +43,7 @@ async fn observe(context: &Context, cached: &Node) -> Result<Option<Observed>> {
     // A stale Node would cause a second detection, an unnecessary cancellation or a conflict.
     let needs_live_node = match &detection {
         Some(Detection::Admitted | Detection::Finished { .. }) => true,
-        Some(Detection::Running { boot_id, .. }) => boot_id != node::boot_id(cached),
+        Some(Detection::Running { boot_id, .. }) => boot_id != cached.boot_id().unwrap_or_default(),
         Some(Detection::Queued) | None => false,
     };
     let node = if needs_live_node {

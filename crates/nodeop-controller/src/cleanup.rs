@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use api_types::PodExt as _;
 use api_types::names::{
     FINALIZER_GO_OPERATOR_NODEOP, FINALIZER_NODEOP, LABEL_NODE, LABEL_NODEOP, LABEL_REBOOT,
 };
@@ -118,7 +119,7 @@ pub(crate) async fn delete_node_pods(
 
 /// Deletes one Pod of an operation, unless it is being deleted already.
 pub(crate) async fn delete_pod(context: &Context, pod: &Pod) -> Result<()> {
-    if pod.metadata.deletion_timestamp.is_some() {
+    if pod.is_terminating() {
         return Ok(());
     }
     let params = DeleteParams {

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::nodeop::NodeOp;
 use futures::{TryStreamExt as _, future};
 use k8s_openapi::api::batch::v1::Job;
@@ -28,7 +29,6 @@ use crate::context::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, Rec
 use crate::health::HealthChecks;
 use crate::metrics::Metrics;
 use crate::objects::BuildSettings;
-use crate::state::observed::is_control_plane;
 
 /// The namespace whose UID identifies the cluster. It exists as long as the cluster.
 const CLUSTER_NAMESPACE: &str = "kube-system";
@@ -141,7 +141,7 @@ impl Context {
     /// as with k0s and hosted control planes. `None` also if the API server does not disclose it.
     pub(crate) async fn version_of_hosted_control_plane(&self) -> Result<Option<String>> {
         let nodes = self.caches.nodes.state();
-        if nodes.iter().any(|node| is_control_plane(node)) {
+        if nodes.iter().any(|node| node.is_control_plane()) {
             return Ok(None);
         }
         match self.requests.server_version().await {

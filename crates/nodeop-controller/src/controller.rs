@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::names::LABEL_NODEOP;
+use api_types::{NodeExt as _, PodExt as _};
 use futures::future::LocalBoxFuture;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, future, stream};
@@ -30,10 +31,7 @@ use crate::context::{Caches, Context, WatchedNodeOp};
 use crate::health::HealthChecks;
 use crate::metrics::Metrics;
 use crate::reconcile;
-use crate::state::observed::{
-    boot_id, controller, job_result, label, progress, readiness_since, serves_control_plane,
-    trim_node, trim_pod,
-};
+use crate::state::observed::{controller, job_result, label, progress, trim_node, trim_pod};
 use crate::teardown::sweep::sweep_forever;
 
 /// Maximum delay between two attempts to find the image of the node agent.
@@ -226,18 +224,17 @@ where
 }
 
 fn facts_of_node(node: &Node) -> impl Hash + use<> {
-    let unschedulable = node.spec.as_ref().and_then(|spec| spec.unschedulable);
     let metadata = &node.metadata;
     (
         metadata.uid.clone(),
         metadata.labels.clone(),
         metadata.annotations.clone(),
         metadata.deletion_timestamp.is_some(),
-        unschedulable,
-        boot_id(node).map(str::to_owned),
+        node.is_cordoned(),
+        node.boot_id().map(str::to_owned),
         // Includes the readiness.
-        serves_control_plane(node),
-        readiness_since(node),
+        node.serves_control_plane(),
+        node.readiness_since(),
     )
 }
 
@@ -246,7 +243,7 @@ fn facts_of_job(job: &Job) -> impl Hash + use<> {
 }
 
 fn facts_of_pod(pod: &Pod) -> impl Hash + use<> {
-    (progress(pod), pod.metadata.deletion_timestamp.is_some())
+    (progress(pod), pod.is_terminating())
 }
 
 async fn drain<S: Stream + Unpin>(stream: &mut S) {

@@ -8,11 +8,13 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use api_types::NodeExt as _;
 use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, CONTAINER_NAME, LABEL_NODE};
-use api_types::nodeop::{NodeOp, NodePhase};
+use api_types::nodeop::{NodeOp, NodePhase, NodeStatus};
 use fake_apiserver::{ApiServer, Call, Objects, Reply};
 use fastrand::Rng;
 use futures::future::{join_all, select};
+use k8s_openapi::api::core::v1::Node;
 use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
@@ -22,8 +24,6 @@ use crate::cleanup::has_finalizer;
 use crate::context::Context;
 use crate::reconcile::reconcile;
 use crate::rollout::status::is_terminal;
-use crate::state::entry::is_in_progress;
-use crate::state::observed::is_control_plane;
 use crate::teardown::sweep::sweep_forever;
 use crate::testing::{Watches, context, node, node_path, parse, requests, time_since};
 
@@ -208,8 +208,8 @@ impl Cluster {
         let node_ops = self.node_ops();
         let nodes = self.objects.by_kind("nodes");
         let mut disrupted: Vec<String> = Vec::new();
-        for node in nodes.into_iter().map(parse) {
-            if !is_control_plane(&node) {
+        for node in nodes.into_iter().map(parse::<Node>) {
+            if !node.is_control_plane() {
                 continue;
             }
             let Some(by) = claimed_by(&node) else {
@@ -220,7 +220,7 @@ impl Cluster {
                 .find(|node_op| Owner::from_node_op(*node_op) == by);
             let status = owner.and_then(|owner| owner.status.as_ref());
             let entry = status.and_then(|status| status.node_statuses.get(&node.name_any()));
-            if entry.is_some_and(is_in_progress) {
+            if entry.is_some_and(NodeStatus::is_in_progress) {
                 disrupted.push(node.name_any());
             }
         }

@@ -10,6 +10,7 @@ pub(crate) mod post_rollout;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::agent::{
     AGENT_PATH, MOUNTED_AGENT_DIRECTORY, MOUNTED_AGENT_PATH, NodeRole, OTHER_BOOT,
 };
@@ -41,9 +42,7 @@ use operator_runtime::names::{cut_with_hash, short_hash};
 
 use crate::state::entry::has_preflight;
 use crate::state::image::{self, PullPolicy, Request};
-use crate::state::observed::{
-    IMAGE_CONTAINER, annotation, boot_id, is_control_plane, kubelet_version, readiness,
-};
+use crate::state::observed::{IMAGE_CONTAINER, annotation};
 use crate::state::system::runs_failed_system;
 
 /// Maximum characters of a label value.
@@ -92,15 +91,6 @@ pub fn agent_image<'a>(spec: &'a NodeOpSpec, settings: &'a BuildSettings) -> Opt
         .agent_image
         .as_deref()
         .or(settings.agent_image.as_deref())
-}
-
-/// Returns the role of this node, as it is passed to the commands of an operation.
-pub fn role_of(node: &Node) -> NodeRole {
-    if is_control_plane(node) {
-        NodeRole::ControlPlane
-    } else {
-        NodeRole::Worker
-    }
 }
 
 /// Returns the name of the Job for one node. The name is derived from the NodeOp's UID and the
@@ -240,7 +230,7 @@ pub fn job(
 ) -> Job {
     let spec = &node_op.spec;
     let boot = if !spec.idempotent && agent_image(spec, settings).is_some() {
-        current.and_then(boot_id)
+        current.and_then(Node::boot_id)
     } else {
         None
     };
@@ -520,22 +510,20 @@ fn cluster_variables(
     let (control_plane, workers): (Vec<&Node>, Vec<&Node>) = nodes
         .values()
         .map(AsRef::as_ref)
-        .partition(|node: &&Node| is_control_plane(node));
-    let role = nodes
-        .get(node)
-        .map_or(NodeRole::Worker, |node| role_of(node));
+        .partition(|node: &&Node| node.is_control_plane());
+    let role = nodes.get(node).map_or(NodeRole::Worker, |node| node.role());
     let is_drained = node_op.spec.drains() && nodes.len() > 1;
     let api_servers = minor_versions(
         control_plane
             .into_iter()
-            .map(kubelet_version)
+            .map(Node::kubelet_version)
             .chain(api_server_version),
     );
     let workers = minor_versions(
         workers
             .into_iter()
-            .filter(|node| readiness(node).is_ok())
-            .map(kubelet_version),
+            .filter(|node| node.is_ready())
+            .map(Node::kubelet_version),
     );
     [
         variable(ENV_NODE_ROLE, role.as_ref()),

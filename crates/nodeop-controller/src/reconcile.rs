@@ -14,7 +14,7 @@ mod store;
 
 use api_types::conditions::Reason;
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
-use api_types::nodeop::{NodeOp, NodeOpStatus};
+use api_types::nodeop::{NodeOp, NodeOpStatus, NodeStatus};
 use api_types::rollout::{Preview, RolloutStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
@@ -35,7 +35,6 @@ use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::rollout::selection::{self, Selection, View};
 use crate::rollout::{after_last_node, audit, gates, new_nodes, preview, status, validate};
 use crate::state::blocker::Blocker;
-use crate::state::entry::is_in_progress;
 use crate::state::observed::annotation;
 use crate::state::requeue::{Outcome, after_pass, requeue};
 use crate::state::timeouts::ObservedTime;
@@ -85,7 +84,12 @@ async fn advance(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
     // Nodes can be in progress without the finalizer: `kubectl replace` drops it, and a node that
     // is only verified starts without it.
     let lacks_finalizer = node_op.spec.disrupts() && !cleanup::has_finalizer(node_op);
-    if lacks_finalizer && before.node_statuses.values().any(is_in_progress) {
+    if lacks_finalizer
+        && before
+            .node_statuses
+            .values()
+            .any(NodeStatus::is_in_progress)
+    {
         return store::add_finalizer(context, node_op).await;
     }
 

@@ -34,18 +34,6 @@ fn changes_layout(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Returns an ID or a name that a kubelet has reported, or `invalid` if it is too long or is not
-/// printable ASCII without spaces. Use it for values that a status stores for later comparison.
-pub fn identifier(text: &str) -> &str {
-    /// An image ID is the longest: a repository of 255 bytes, and a digest.
-    const MAX_BYTES: usize = 512;
-    if text.len() <= MAX_BYTES && text.bytes().all(|byte| byte.is_ascii_graphic()) {
-        text
-    } else {
-        "invalid"
-    }
-}
-
 /// Returns a status as [`Requests::write_status`](crate::api::Requests::write_status) stores it, so
 /// that it can be compared with a stored one.
 pub fn as_stored<S: Serialize + DeserializeOwned>(status: S) -> S {

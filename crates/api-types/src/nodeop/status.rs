@@ -524,6 +524,53 @@ pub struct Soak {
 }
 
 impl NodeStatus {
+    /// Returns `true` if the node has a result.
+    pub fn is_finished(&self) -> bool {
+        self.phase.is_terminal()
+    }
+
+    /// Returns `true` if the node holds a slot. Nothing changes on a node before it gets a slot.
+    pub fn is_in_progress(&self) -> bool {
+        !self.is_finished() && self.step.is_some_and(NodeStep::has_slot)
+    }
+
+    /// Returns `true` if the node holds a slot and is no longer waiting for its claim. A node that
+    /// is only verified again is never claimed, so it does not count.
+    pub fn is_disrupted(&self) -> bool {
+        self.is_in_progress()
+            && self.internal.recheck.is_none()
+            && (self.internal.claim_time.is_some() || self.step.is_some_and(NodeStep::has_drained))
+    }
+
+    /// Returns `true` if the node holds a slot, or has held one until its result. Reads only fields
+    /// that survive status compaction.
+    pub fn has_started(&self) -> bool {
+        match self.phase {
+            NodePhase::Completed => self.reason != Some(NodeReason::Skipped),
+            NodePhase::Failed => self.state != Some(NodeState::NotStarted),
+            NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => self.is_in_progress(),
+        }
+    }
+
+    /// Returns `true` if a worker counts against `stopOnFailure` and `maxFailures`. A worker that
+    /// failed as not Ready before it started does not count, because the operation cannot be the
+    /// cause.
+    pub fn is_failed_worker(&self) -> bool {
+        let was_never_ready = self.reason == Some(NodeReason::NodeNotReady) && !self.has_started();
+        self.phase == NodePhase::Failed && !was_never_ready
+    }
+
+    /// Returns `true` if the Node has disappeared, or has not come back from its reboot, while the
+    /// operation was working on it. This happens if the command resets machines, which then join as
+    /// new nodes.
+    pub fn is_lost(&self) -> bool {
+        let is_deleted = matches!(
+            self.reason,
+            Some(NodeReason::NodeReplaced | NodeReason::ControlPlaneNodeLost)
+        );
+        is_deleted || self.state == Some(NodeState::Down)
+    }
+
     /// Returns `true` if the preflight has found the node in the desired state. If an earlier
     /// operation has failed there, the node is then verified instead of being skipped.
     pub fn is_up_to_date(&self) -> bool {

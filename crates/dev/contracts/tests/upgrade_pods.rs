@@ -173,7 +173,7 @@ fn control_plane_minor_upgrade_arms_no_watchdog() {
         ("worker", "NoSystemd"),
     ] {
         let node = node(role);
-        let role = objects::role_of(&node);
+        let role = api_types::NodeExt::role(&node);
         let job = objects::job(&node_op, "node-1", role, &settings, Some(&node));
         assert_ends(&run(objects::dry_run_pod(job), 37), 0, report);
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
+use api_types::PodExt as _;
 use api_types::names::{CONTAINER_NAME, LABEL_NODEOP};
 use futures::{AsyncBufReadExt as _, AsyncReadExt as _};
 use k8s_openapi::api::core::v1::Pod;
@@ -246,13 +247,10 @@ fn logs<'a>(operation: &'a Operation, pods: &'a [Pod]) -> Vec<(&'a str, String)>
 
 /// Returns `true` if the command of a Pod has started. Before that, there is no log.
 fn has_started(pod: &Pod) -> bool {
-    pod.status
-        .iter()
-        .flat_map(|status| status.container_statuses.iter().flatten())
-        .any(|container| {
-            let state = container.state.as_ref();
-            container.name == CONTAINER_NAME && state.is_some_and(|state| state.waiting.is_none())
-        })
+    pod.app_statuses().any(|container| {
+        let state = container.state.as_ref();
+        container.name == CONTAINER_NAME && state.is_some_and(|state| state.waiting.is_none())
+    })
 }
 
 #[cfg(test)]

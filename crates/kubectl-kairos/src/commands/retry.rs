@@ -163,12 +163,7 @@ fn node_op(previous: &Operation) -> anyhow::Result<Value> {
     for (name, node) in &previous.status.node_statuses {
         spec.include_nodes.retain(|included| included != name);
         if node.phase == NodePhase::Completed {
-            // Exclude by UID, so that a Node that registers again under this name counts as new.
-            let key = match &node.internal.node_uid {
-                Some(uid) if spec.rollout.include_new_nodes => uid,
-                _ => name,
-            };
-            spec.exclude_nodes.push(key.clone());
+            spec.exclude_nodes.push(spec.rollout.exclusion(name, node));
         } else {
             spec.include_nodes.push(name.clone());
         }

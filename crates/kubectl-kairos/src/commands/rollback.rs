@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
+use api_types::NodeExt as _;
 use api_types::NodeOp;
 use api_types::names::LABEL_NODEOPUPGRADE;
 use api_types::nodeop::{NodeOpSpec, NodeOpStatus, NodeReason, NodeStatus};
@@ -23,7 +24,6 @@ use crate::output::terminal;
 use crate::request::manifest::manifest;
 use crate::request::rbac::Permissions;
 use crate::request::tags::uses_trusted_boot;
-use crate::state::inventory::{has_control_plane_label, is_ready};
 use crate::state::object::ObjectKind;
 use crate::state::operation::Kind;
 
@@ -273,14 +273,14 @@ fn check(known: &[Node], names: &[&str]) -> anyhow::Result<()> {
         let node = known.iter().find(|node| node.name_any() == *name);
         let node = node
             .with_context(|| format!("there is no node {name}. `kubectl get nodes` lists them."))?;
-        let caution = if has_control_plane_label(node) {
+        let caution = if node.is_control_plane() {
             " If that image has an older Kubernetes minor version, do so only together with a \
              restore of the datastore from a snapshot."
         } else {
             ""
         };
         ensure!(
-            is_ready(node),
+            node.is_ready(),
             "node {name} is not Ready, so nothing can be run there. Choose the entry \"Kairos \
              (fallback)\" at its console, and run this command again when the node is Ready, to \
              make this last.{caution}"

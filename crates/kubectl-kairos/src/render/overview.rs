@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::NodeExt as _;
 use api_types::next_boot::NextBoot;
 use api_types::nodeop::NodeFallback;
 use k8s_openapi::api::core::v1::Node;
@@ -10,7 +11,7 @@ use kube::ResourceExt as _;
 
 use crate::output::text::{Severity, Wrap, one_line, wrapped_table};
 use crate::render::summary::abbreviate_names;
-use crate::state::inventory::{is_cordoned, is_ready, kairos_version, other_boot_state};
+use crate::state::inventory::{kairos_version, other_boot_state};
 use crate::state::object::{Object, Scope};
 use crate::state::operation::age;
 
@@ -63,18 +64,13 @@ pub(crate) fn versions(nodes: &[Node], wrap: Option<Wrap>) -> Vec<String> {
             Some(state) => Severity::Warning.paint(&format!("{version} ({state})")),
             None => version.to_owned(),
         };
-        let info = node
-            .status
-            .as_ref()
-            .and_then(|status| status.node_info.as_ref());
-        let kubernetes = info.map(|info| one_line(&info.kubelet_version));
-        let status = match (is_ready(node), is_cordoned(node)) {
+        let status = match (node.is_ready(), node.is_cordoned()) {
             (true, false) => "Ready".to_owned(),
             (true, true) => Severity::Warning.paint("Ready,SchedulingDisabled"),
             (false, false) => Severity::Error.paint("NotReady"),
             (false, true) => Severity::Error.paint("NotReady,SchedulingDisabled"),
         };
-        let key = [kairos, kubernetes.unwrap_or_default(), status];
+        let key = [kairos, one_line(node.kubelet_version()), status];
         groups.entry(key).or_default().push(node.name_any());
     }
     let rows = groups.into_iter().map(|(key, names)| {
@@ -113,7 +109,7 @@ pub(crate) fn fallbacks(nodes: &[Node]) -> Vec<String> {
         .filter_map(|node| {
             let name = node.name_any();
             let fallback = NodeFallback::from_node(node)?.describe(&name);
-            let uncordon = if is_cordoned(node) {
+            let uncordon = if node.is_cordoned() {
                 " Uncordoning the node cancels the fallback too."
             } else {
                 ""

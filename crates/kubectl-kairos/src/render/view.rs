@@ -1,7 +1,7 @@
 //! Renders the status of one operation or build for a pipe, a terminal or the live view. Pure.
 
+use api_types::NodeExt as _;
 use api_types::conditions::{Reason, types};
-use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, VALUE_TRUE};
 use api_types::next_boot::NextBoot;
 use api_types::nodeop::{NodePhase, NodeStatus};
 use api_types::nodeopupgrade::UpgradePhase;
@@ -9,16 +9,13 @@ use console::truncate_str;
 use indicatif::HumanBytes;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
-use kube::ResourceExt as _;
 use operator_runtime::conditions;
 
 use crate::output::text::{Severity, Wrap, duration, plural, table, wrapped_table};
 use crate::render::preview;
 use crate::render::summary::omitted_control_plane;
 use crate::state::artifact::Artifact;
-use crate::state::inventory::{
-    Inventory, has_control_plane_label, is_cordoned, is_ready, kairos_version,
-};
+use crate::state::inventory::{Inventory, kairos_version};
 use crate::state::object::Object;
 use crate::state::operation::{Operation, age, is_queued, node_message, node_state, node_warnings};
 
@@ -214,7 +211,7 @@ impl Row<'_> {
 /// Returns the warning about a node that must not be rebooted, with its cordon.
 fn next_boot_warning(node: &Node) -> Option<String> {
     let next_boot = NextBoot::from_node(node)?;
-    let cordon = if is_cordoned(node) {
+    let cordon = if node.is_cordoned() {
         " It is cordoned."
     } else {
         ""
@@ -257,7 +254,7 @@ fn render_operation(
     }
     // Failures first. The other rows keep their place while the operation advances.
     rows.sort_by_key(|row| {
-        let is_worker = !row.node.is_some_and(has_control_plane_label);
+        let is_worker = !row.node.is_some_and(Node::is_control_plane);
         (row.progress() != Progress::Failed, is_worker, row.name)
     });
     lines.push(String::new());
@@ -424,14 +421,13 @@ fn row_message(status: &NodeStatus, now: Timestamp) -> String {
 
 /// Returns what a node without a status entry is waiting for.
 fn why_not_started(operation: &Operation, node: Option<&Node>) -> String {
-    let annotation = node.and_then(|node| node.annotations().get(ANNOTATION_DO_NOT_DISRUPT));
-    if annotation.is_some_and(|value| value == VALUE_TRUE) {
+    if node.is_some_and(Node::is_protected) {
         return "annotated do-not-disrupt".to_owned();
     }
     if operation.is_finished() {
         return String::new();
     }
-    if !node.is_some_and(is_ready) {
+    if !node.is_some_and(Node::is_ready) {
         return "the node is not Ready".to_owned();
     }
     // The header has the full message.
@@ -492,9 +488,11 @@ fn render_artifact(artifact: &Artifact, viewport: Viewport, now: Timestamp) -> V
 
 #[cfg(test)]
 mod tests {
+    use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, VALUE_TRUE};
     use api_types::nodeopupgrade::NodeOpUpgradeStatus;
     use console::measure_text_width;
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use kube::ResourceExt as _;
     use serde_json::json;
 
     use super::*;

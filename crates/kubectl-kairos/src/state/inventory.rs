@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use api_types::names::{CONTROL_PLANE_LABELS, LABEL_BOOT_STATE};
+use api_types::NodeExt as _;
+use api_types::names::LABEL_BOOT_STATE;
 use api_types::nodeop::lists_node;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -94,7 +95,7 @@ impl Inventory {
 
     /// Returns `true` if the nodes are known, and all of them are workers.
     pub(crate) fn has_only_workers(&self) -> bool {
-        !self.nodes.is_empty() && !self.nodes.values().any(has_control_plane_label)
+        !self.nodes.is_empty() && !self.nodes.values().any(Node::is_control_plane)
     }
 
     fn selects(&self, node: &Node) -> bool {
@@ -113,26 +114,6 @@ pub(crate) fn kairos_version(node: &Node) -> Option<&str> {
 pub(crate) fn other_boot_state(node: &Node) -> Option<&str> {
     let state = node.labels().get(LABEL_BOOT_STATE)?;
     (state != "active").then_some(state)
-}
-
-/// Returns `true` if the node has a role label of the control plane.
-pub(crate) fn has_control_plane_label(node: &Node) -> bool {
-    let labels = node.labels();
-    CONTROL_PLANE_LABELS
-        .iter()
-        .any(|key| labels.contains_key(*key))
-}
-
-pub(crate) fn is_cordoned(node: &Node) -> bool {
-    node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true)
-}
-
-/// Returns `true` if the Ready condition of the node is True.
-pub(crate) fn is_ready(node: &Node) -> bool {
-    node.status
-        .iter()
-        .flat_map(|status| status.conditions.iter().flatten())
-        .any(|found| found.type_ == "Ready" && found.status == "True")
 }
 
 #[cfg(test)]

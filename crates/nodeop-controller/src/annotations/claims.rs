@@ -44,6 +44,7 @@
 
 use std::fmt;
 
+use api_types::NodeExt as _;
 use api_types::names::{
     ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, ANNOTATION_FAILED_SYSTEM,
     ANNOTATION_PENDING_VERIFICATION, ANNOTATION_WORKLOADS, LABEL_OPERATION,
@@ -61,9 +62,7 @@ use serde_json::{Value, json};
 use crate::annotations::verification::PendingVerification;
 use crate::context::Context;
 use crate::objects::label_value;
-use crate::state::observed::{
-    annotation, boot_id, controller, cordon_managers, is_cordoned, readiness,
-};
+use crate::state::observed::{annotation, controller, cordon_managers};
 use crate::state::unreadable::Unreadable;
 
 /// Attempts to change a Node that another client changes at the same time.
@@ -231,7 +230,7 @@ pub(crate) fn claimed_by(node: &Node) -> Option<Owner> {
 /// show that, even if no reconcile has seen the node in between.
 pub(crate) fn cordoned_by(node: &Node) -> Option<Owner> {
     let is_ours = cordon_managers(node).all(|manager| OWN_MANAGERS.contains(&manager));
-    if !is_cordoned(node) || !is_ours {
+    if !node.is_cordoned() || !is_ours {
         return None;
     }
     Owner::parse(annotation(node, ANNOTATION_CORDONED_BY)?)
@@ -249,7 +248,7 @@ fn claim_patch(node: &Node, owner: &Owner, scheduling: Scheduling) -> Value {
     patch["metadata"]["labels"] = json!({LABEL_OPERATION: label_value(&owner.name)});
     let annotations = &mut patch["metadata"]["annotations"];
     annotations[ANNOTATION_CLAIMED_BY] = json!(owner.to_string());
-    if scheduling == Scheduling::Cordon && !is_cordoned(node) {
+    if scheduling == Scheduling::Cordon && !node.is_cordoned() {
         annotations[ANNOTATION_CORDONED_BY] = json!(owner.to_string());
         patch["spec"]["unschedulable"] = json!(true);
     } else if cordoned_by(node).is_none() {
@@ -294,7 +293,7 @@ fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Rel
         Some(_) => CordonHolder::Other,
     };
     let remaining = match (holder, cordon) {
-        (CordonHolder::None, Cordon::Restore) if !is_cordoned(node) => {
+        (CordonHolder::None, Cordon::Restore) if !node.is_cordoned() => {
             patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = json!(owner.to_string());
             patch["spec"]["unschedulable"] = json!(true);
             Some(CordonOwner::Operation)
@@ -304,13 +303,13 @@ fn plan_release(node: &Node, owner: &Owner, claim: Claim, cordon: Cordon) -> Rel
                 patch["metadata"]["annotations"][ANNOTATION_CORDONED_BY] = Value::Null;
                 // An administrator has removed the cordon of a failure, and so ended the repair.
                 if !is_own
-                    && !is_cordoned(node)
+                    && !node.is_cordoned()
                     && annotation(node, ANNOTATION_FAILED_SYSTEM).is_some()
                 {
                     patch["metadata"]["annotations"][ANNOTATION_FAILED_SYSTEM] = Value::Null;
                 }
             }
-            is_cordoned(node).then_some(CordonOwner::Administrator)
+            node.is_cordoned().then_some(CordonOwner::Administrator)
         }
         (CordonHolder::Own | CordonHolder::Other, Cordon::RemoveAny)
         | (CordonHolder::Own, Cordon::RemoveOwn) => {
@@ -350,7 +349,7 @@ pub(crate) async fn read_node(context: &Context, name: &str) -> Result<Option<No
 /// Reads the node's current boot ID from the API server.
 pub(crate) async fn read_boot_id(context: &Context, name: &str) -> Result<Option<String>> {
     let node = read_node(context, name).await?;
-    Ok(node.as_ref().and_then(boot_id).map(str::to_owned))
+    Ok(node.as_ref().and_then(Node::boot_id).map(str::to_owned))
 }
 
 /// Claims a node for `owner`, and updates its recorded workloads in the same patch. Returns `false`
@@ -386,7 +385,7 @@ pub(crate) async fn claim(
         patch["metadata"]["resourceVersion"] = json!(current.resource_version());
         is_written = unless_changed(write(context, node, owner, &patch).await)?.is_some();
     }
-    if is_written && scheduling == Scheduling::Cordon && !is_cordoned(node) {
+    if is_written && scheduling == Scheduling::Cordon && !node.is_cordoned() {
         announce(context, node, owner, NodeEvent::Cordoned).await;
     }
     Ok(is_written)
@@ -399,8 +398,8 @@ fn is_same_for_claim(checked: &Node, current: &Node) -> bool {
         && checked.annotations() == current.annotations()
         && checked.spec == current.spec
         && cordoned_by(checked) == cordoned_by(current)
-        && boot_id(checked) == boot_id(current)
-        && readiness(checked) == readiness(current)
+        && checked.boot_id() == current.boot_id()
+        && checked.readiness() == current.readiness()
 }
 
 /// Removes the claim of `owner` from a node, and handles its cordon. Returns the cordon that
@@ -455,9 +454,9 @@ async fn update(
         };
         match write(context, &node, owner, patch).await {
             Ok(()) => {
-                if is_cordoned(&node) && release.cordon.is_none() {
+                if node.is_cordoned() && release.cordon.is_none() {
                     announce(context, &node, owner, NodeEvent::Uncordoned).await;
-                } else if !is_cordoned(&node) && release.cordon.is_some() {
+                } else if !node.is_cordoned() && release.cordon.is_some() {
                     announce(context, &node, owner, NodeEvent::Cordoned).await;
                 }
                 return Ok(release.cordon);

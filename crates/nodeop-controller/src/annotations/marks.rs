@@ -14,6 +14,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::NodeExt as _;
 use api_types::conditions::Reason;
 use api_types::names::{
     ANNOTATION_FAILED_SYSTEM, ANNOTATION_NEXT_BOOT, ANNOTATION_PENDING_VERIFICATION,
@@ -34,7 +35,7 @@ use crate::annotations::claims::{self, Owner, claimed_by};
 use crate::annotations::verification::{self, Fallback, PendingVerification, Review};
 use crate::context::Context;
 use crate::objects::image_name;
-use crate::state::observed::{annotation, boot_id, is_cordoned};
+use crate::state::observed::annotation;
 use crate::state::system::{failed_system, versions_hash};
 
 /// Returns the upgrade that this NodeOp belongs to, as `namespace/name`. Returns `None` for the
@@ -69,7 +70,7 @@ pub(crate) async fn set(
     };
     let next_boot = installation(&node, entry).map(|installation| NextBoot {
         image: image_name(node_op, &context.settings).to_owned(),
-        boot_id: boot_id(&node).unwrap_or_default().to_owned(),
+        boot_id: node.boot_id().unwrap_or_default().to_owned(),
         upgrade: upgrade.clone(),
         installation,
     });
@@ -149,7 +150,7 @@ pub(crate) async fn set_fallback(
                 boot_id: String::new(),
                 versions: ready_since.map(|_| versions_hash(&node)),
                 time: None,
-                has_foreign_cordon: is_cordoned(&node) && claims::cordoned_by(&node).is_none(),
+                has_foreign_cordon: node.is_cordoned() && claims::cordoned_by(&node).is_none(),
             };
             fallback.in_current_boot(&node, ready_since)
         })
@@ -233,7 +234,7 @@ pub(crate) async fn review_fallback(context: &Context, node: &Node, now: Timesta
                     .fallback
                     .map(|fallback| fallback.image)
                     .unwrap_or_default(),
-                boot_id: boot_id(node).unwrap_or_default().to_owned(),
+                boot_id: node.boot_id().unwrap_or_default().to_owned(),
                 upgrade: upgrade.unwrap_or_default(),
                 installation: Installation::FellBack,
             };
@@ -280,7 +281,7 @@ fn installation(node: &Node, entry: &NodeStatus) -> Option<Installation> {
         return Some(Installation::Interrupted);
     }
     let is_same_boot =
-        entry.internal.boot_id.is_none() || entry.internal.boot_id.as_deref() == boot_id(node);
+        entry.internal.boot_id.is_none() || entry.internal.boot_id.as_deref() == node.boot_id();
     (!entry.step.is_some_and(NodeStep::has_finished_reboot) && is_same_boot)
         .then_some(Installation::Finished)
 }

@@ -28,12 +28,13 @@
 //! uncordoned node boots another system. The health checks already apply again when the workloads
 //! of a schedulable node are back (`workloads::recovery`).
 
+use api_types::NodeExt as _;
 use api_types::names::ANNOTATION_CORDONED_BY;
 use api_types::nodeop::NodeOpSpec;
 use k8s_openapi::api::core::v1::Node;
 
 use crate::annotations::claims::{claimed_by, cordoned_by};
-use crate::state::observed::{annotation, is_cordoned};
+use crate::state::observed::annotation;
 use crate::state::system::runs_failed_system;
 
 /// Returns `true` if the node needs a repair that an operation with this spec could be. Any
@@ -53,7 +54,7 @@ pub(crate) fn has_cordon_of_failure(node: &Node) -> bool {
 /// Returns `true` if an administrator has removed the cordon of a failure, which declares the node
 /// healthy. `teardown::sweep` later removes the annotations `cordoned-by` and `failed-system`.
 fn was_uncordoned_by_hand(node: &Node) -> bool {
-    annotation(node, ANNOTATION_CORDONED_BY).is_some() && !is_cordoned(node)
+    annotation(node, ANNOTATION_CORDONED_BY).is_some() && !node.is_cordoned()
 }
 
 #[cfg(test)]

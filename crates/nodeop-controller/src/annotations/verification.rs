@@ -26,6 +26,7 @@
 //! the node is given Pods that could run elsewhere. It stays if the node is uncordoned only because
 //! its Pods have no other node.
 
+use api_types::NodeExt as _;
 use api_types::detection::current_boot_state;
 use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_PENDING_VERIFICATION};
 use api_types::nodeop::{FallbackPhase, NodeFallback};
@@ -34,7 +35,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::state::observed::{annotation, boot_id, is_cordoned, readiness};
+use crate::state::observed::annotation;
 use crate::state::system::versions_hash;
 
 /// How much earlier than announced a node may be back from its fallback. The watchdog starts to
@@ -84,7 +85,7 @@ impl Fallback {
     pub(crate) fn in_current_boot(self, node: &Node, ready_since: Option<Timestamp>) -> Self {
         let wait = SignedDuration::from_secs(self.seconds.into());
         Self {
-            boot_id: boot_id(node).unwrap_or_default().to_owned(),
+            boot_id: node.boot_id().unwrap_or_default().to_owned(),
             time: ready_since.and_then(|since| since.checked_add(wait).ok().map(Time)),
             ..self
         }
@@ -130,7 +131,7 @@ pub(crate) fn fallback(node: &Node) -> Option<Fallback> {
 
 /// Returns the time at which the watchdog is going to end the node's current boot.
 pub(crate) fn fallback_time(node: &Node) -> Option<Timestamp> {
-    let fallback = fallback(node).filter(|fallback| boot_id(node) == Some(&fallback.boot_id))?;
+    let fallback = fallback(node).filter(|fallback| node.boot_id() == Some(&fallback.boot_id))?;
     Some(fallback.time?.0)
 }
 
@@ -158,7 +159,7 @@ pub(crate) fn review(node: &Node, fallback: &Fallback, previous: &str, now: Time
         .time
         .as_ref()
         .map(|time| now.duration_since(time.0));
-    let is_new_boot = boot_id(node).is_some_and(|boot| boot != fallback.boot_id);
+    let is_new_boot = node.boot_id().is_some_and(|boot| boot != fallback.boot_id);
     let has_rebooted_since_upgrade = is_new_boot || fallback.time.is_some();
     if has_rebooted_since_upgrade && current_boot_state(node) == Some("passive") {
         return Review::FellBack;
@@ -186,8 +187,8 @@ pub(crate) fn review(node: &Node, fallback: &Fallback, previous: &str, now: Time
         fallback.has_foreign_cordon || annotation(node, ANNOTATION_CORDONED_BY).is_some();
     // The watchdog waits up to twice as long if it loses the API server in between.
     let max_delay = SignedDuration::from_secs(fallback.seconds.into()) + MAX_LATE;
-    let is_overdue = readiness(node).is_ok() && late_by.is_some_and(|late| late > max_delay);
-    if (had_cordon && !is_cordoned(node)) || is_overdue {
+    let is_overdue = node.is_ready() && late_by.is_some_and(|late| late > max_delay);
+    if (had_cordon && !node.is_cordoned()) || is_overdue {
         Review::Cancelled
     } else {
         Review::Unchanged

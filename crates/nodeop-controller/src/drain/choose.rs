@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use api_types::PodExt as _;
 use api_types::nodeop::NodeReason;
 use k8s_openapi::api::core::v1::Pod;
 
@@ -9,7 +10,7 @@ use super::facts::Facts;
 use super::pdb;
 use super::pod::{RemainingPod, describe_pods, pvc_names};
 use super::rules::{PodAction, Rule};
-use crate::workloads::pods::{is_available, is_late, runs_to_completion};
+use crate::workloads::pods::is_late;
 use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of Pods that the warning about a restart in place names.
@@ -73,7 +74,7 @@ pub(super) fn choose(pods: Vec<Pod>, facts: &Facts<'_>) -> PodChoice {
 }
 
 fn count_if_ready(counts: &mut ReadyCounts, pod: &Pod) {
-    if is_available(pod)
+    if pod.is_available()
         && let Some(workload) = Workload::for_long_running_pod(pod)
     {
         *counts.entry(workload).or_default() += 1;
@@ -129,13 +130,13 @@ impl PodChoice {
 
     fn keep(&mut self, pod: &Pod, rule: Rule, why: String, facts: &Facts<'_>) {
         let losses = facts.losses_of(pod);
-        let left = if is_available(pod)
+        let left = if pod.is_available()
             && let Some(loss) = losses.iter().find(|loss| loss.delays_restart(pod))
         {
             let pdb = pdb::display(loss.pdb);
             let why = if let Some(failure) = pdb::explain_sync_failure(loss.pdb) {
                 format!("{why}, and {pdb} {failure}")
-            } else if runs_to_completion(pod) {
+            } else if pod.runs_to_completion() {
                 format!("{why}, and {pdb} keeps it until it has finished")
             } else {
                 format!("{why}, and it restarts in place when more Pods of {pdb} are Ready")

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use api_types::PodExt as _;
 use api_types::nodeop::DrainOptions;
 use k8s_openapi::api::core::v1::{Node, NodeSelector, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -11,11 +12,10 @@ use kube::ResourceExt as _;
 
 use super::losses::Loss;
 use super::pdb;
-use super::pod::{ANNOTATION_MIRROR, is_daemon, is_terminal, pvc_names, volumes};
+use super::pod::{ANNOTATION_MIRROR, is_daemon, may_stay, pvc_names, volumes};
 use crate::observe::capacity::takes_pods;
-use crate::state::observed::{OwnerId, controller, phase};
+use crate::state::observed::{OwnerId, controller};
 use crate::state::placement;
-use crate::workloads::pods::runs_to_completion;
 use crate::workloads::workload::{OWN_DEPLOYMENTS, Workload};
 
 /// Label by which a Deployment of this operator selects its Pods.
@@ -71,7 +71,7 @@ impl<'a> Facts<'a> {
     ///   taints of another node. With one tainted control-plane node and one worker, for example,
     ///   no second replica can ever start.
     pub(super) fn losses_of(&self, pod: &Pod) -> Vec<&Loss<'_>> {
-        if phase(pod) != Some("Running") {
+        if pod.phase() != Some("Running") {
             return Vec::new();
         }
         let has_peers = pod.spec.as_ref().is_some_and(|spec| {
@@ -86,7 +86,7 @@ impl<'a> Facts<'a> {
                 if pdb::custom_resource(loss.pdb, pod).is_some() {
                     !self.target.is_only_node()
                 } else {
-                    pdb::requires_pods(loss.pdb) && (has_peers || runs_to_completion(pod))
+                    pdb::requires_pods(loss.pdb) && (has_peers || pod.runs_to_completion())
                 }
             })
             .collect()
@@ -136,7 +136,7 @@ impl Target<'_> {
     /// Returns `true` if `kubectl drain` would ignore the Pod.
     pub(super) fn is_exempt(&self, pod: &Pod) -> bool {
         pod.annotations().contains_key(ANNOTATION_MIRROR)
-            || is_terminal(pod)
+            || may_stay(pod)
             || (is_daemon(pod) && self.options.ignore_daemon_sets)
     }
 

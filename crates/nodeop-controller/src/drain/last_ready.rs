@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::nodeop::{DrainOptions, NodeOpSpec, NodePhase, NodeReason, NodeStatus};
+use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::Result;
@@ -14,10 +15,9 @@ use super::rules::Group;
 use super::{pdb, read};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::entry::{is_in_progress, warning};
-use crate::state::observed::{is_schedulable, name};
+use crate::state::entry::warning;
+use crate::state::observed::name;
 use crate::state::stall;
-use crate::workloads::pods::is_available;
 use crate::workloads::read::{count_pods, desired};
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::Workload;
@@ -44,7 +44,7 @@ pub(super) fn replicated(
             let are_workloads_back = entry.phase == NodePhase::Completed
                 && target.reboots
                 && warning(entry, NodeReason::WorkloadsNotReady).is_none();
-            is_in_progress(entry) || are_workloads_back
+            entry.is_in_progress() || are_workloads_back
         })
     };
     target
@@ -101,7 +101,7 @@ pub(super) async fn find(
     let is_stalled = stall::is_still_stalled(entry, &pass.nodes, pass.now);
     let is_node_expected = target
         .other_nodes()
-        .any(|node| takes_pods(node, pass.now) && !is_schedulable(node));
+        .any(|node| takes_pods(node, pass.now) && !node.is_schedulable());
     let timeout = replacement_timeout(&pass.node_op.spec, target.options);
     let has_timed_out = target
         .since
@@ -147,7 +147,7 @@ pub(super) async fn find(
 fn unprotected(pods: &[Pod], constraints: &Constraints, target: &Target<'_>) -> BTreeSet<Workload> {
     let workloads_where = |matches: &dyn Fn(&Pod, Group) -> bool| -> BTreeSet<Workload> {
         pods.iter()
-            .filter(|pod| is_available(pod))
+            .filter(|pod| pod.is_available())
             .filter(|pod| matches(pod, Group::for_pod(pod, target, constraints)))
             .filter_map(Workload::for_long_running_pod)
             .collect()

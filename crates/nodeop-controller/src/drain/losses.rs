@@ -2,12 +2,11 @@
 //! only evictions, so the drain itself has to account for the Pods that go down with the node.
 //! Pure.
 
+use api_types::PodExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
 use super::pdb;
-use crate::state::observed::phase;
-use crate::workloads::pods::{is_available, runs_to_completion};
 
 /// A PDB, with the number of its Pods that go down with the node.
 pub(super) struct Loss<'a> {
@@ -24,16 +23,16 @@ impl<'a> Loss<'a> {
     pub(super) fn new(pdb: &'a PodDisruptionBudget, pods: &[Pod], staying: &[&Pod]) -> Self {
         let unhealthy_here = pods
             .iter()
-            .filter(|pod| pdb::selects(pdb, pod) && !is_available(pod))
+            .filter(|pod| pdb::selects(pdb, pod) && !pod.is_available())
             .count();
         let running: Vec<_> = staying
             .iter()
-            .filter(|pod| pdb::selects(pdb, pod) && phase(pod) == Some("Running"))
+            .filter(|pod| pdb::selects(pdb, pod) && pod.phase() == Some("Running"))
             .collect();
         Self {
             pdb,
             running: running.len(),
-            ready: running.iter().filter(|pod| is_available(pod)).count(),
+            ready: running.iter().filter(|pod| pod.is_available()).count(),
             unhealthy_elsewhere: pdb::unhealthy(pdb).saturating_sub(unhealthy_here),
         }
     }
@@ -43,7 +42,7 @@ impl<'a> Loss<'a> {
     /// whose counters are unknown.
     pub(super) fn may_become_allowed(&self, pod: &Pod) -> bool {
         pdb::custom_resource(self.pdb, pod).is_some()
-            || runs_to_completion(pod)
+            || pod.runs_to_completion()
             || pdb::is_unknown(self.pdb)
             || pdb::tolerance(self.pdb) >= self.running
     }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::PodExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus as Status};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -12,8 +13,6 @@ use operator_runtime::text::one_line;
 use operator_runtime::untrusted;
 
 use super::pod::pvc_names;
-use crate::state::observed::phase;
-use crate::workloads::pods::runs_to_completion;
 
 /// API groups of Kubernetes itself, with the `/` that follows them in an `apiVersion`. An owner in
 /// any other named group counts as a custom resource.
@@ -30,7 +29,7 @@ pub(crate) fn covering<'a>(
     pdbs: &'a [PodDisruptionBudget],
     pod: &Pod,
 ) -> Vec<&'a PodDisruptionBudget> {
-    if phase(pod) != Some("Running") {
+    if pod.phase() != Some("Running") {
         return Vec::new();
     }
     pdbs.iter().filter(|pdb| selects(pdb, pod)).collect()
@@ -78,11 +77,11 @@ pub(crate) fn explain(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) -> Option<St
         why
     } else if let Some(resource) = custom_resource(pdb, pod) {
         format!("is closed until the operator of {resource} can spare this Pod")
-    } else if never_allows_eviction(pdb) && runs_to_completion(pod) {
+    } else if never_allows_eviction(pdb) && pod.runs_to_completion() {
         "keeps it until it has finished".to_owned()
     } else if never_allows_eviction(pdb) {
         "can never allow an eviction, because it requires all its Pods to stay Ready".to_owned()
-    } else if !is_ready(pod) {
+    } else if !pod.is_ready() {
         "allows no eviction of this Pod, which is not Ready, until you repair the Pod or \
                  set unhealthyPodEvictionPolicy: AlwaysAllow"
             .to_owned()
@@ -127,16 +126,16 @@ pub(super) fn is_unknown(pdb: &PodDisruptionBudget) -> bool {
 pub(crate) fn permanent_blocker(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
     match pod_pdbs {
         [pdb] if !never_allows_eviction(pdb) || custom_resource(pdb, pod).is_some() => None,
-        [_] if runs_to_completion(pod) => None,
-        [pdb] if !is_ready(pod) && spares_unhealthy(pdb) => None,
+        [_] if pod.runs_to_completion() => None,
+        [pdb] if !pod.is_ready() && spares_unhealthy(pdb) => None,
         _ => explain(pod_pdbs, pod),
     }
 }
 
 /// Returns `true` if a PDB that no operator manages keeps this Pod until it has finished.
 pub(super) fn keeps_until_finished(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
-    runs_to_completion(pod)
-        && is_ready(pod)
+    pod.runs_to_completion()
+        && pod.is_ready()
         && !is_managed(pdbs, pod)
         && covering(pdbs, pod)
             .into_iter()
@@ -229,7 +228,7 @@ pub(super) fn never_allows_eviction(pdb: &PodDisruptionBudget) -> bool {
 pub(crate) fn denies(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
     let desired = counter(pdb, |status| status.desired_healthy);
     let is_healthy = desired > 0 && counter(pdb, |status| status.current_healthy) >= desired;
-    let is_exempt = !is_ready(pod) && (spares_unhealthy(pdb) || is_healthy);
+    let is_exempt = !pod.is_ready() && (spares_unhealthy(pdb) || is_healthy);
     allowed_now(pdb) == 0 && !is_exempt
 }
 
@@ -241,7 +240,7 @@ pub(crate) fn blocks_unready_pod(pdbs: &[PodDisruptionBudget], pod: &Pod) -> boo
     let is_plain = |pdb: &&PodDisruptionBudget| {
         custom_resource(pdb, pod).is_none() && untrusted::unreadable_reason(*pdb).is_none()
     };
-    !is_ready(pod) && pod_pdbs.iter().all(is_plain) && pod_pdbs.iter().any(|pdb| denies(pdb, pod))
+    !pod.is_ready() && pod_pdbs.iter().all(is_plain) && pod_pdbs.iter().any(|pdb| denies(pdb, pod))
 }
 
 /// Returns `true` if the PDB always allows the eviction of Pods that are not Ready.
@@ -251,13 +250,6 @@ fn spares_unhealthy(pdb: &PodDisruptionBudget) -> bool {
         .as_ref()
         .and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
     policy == Some("AlwaysAllow")
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    pod.status
-        .iter()
-        .flat_map(|status| status.conditions.iter().flatten())
-        .any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 /// Returns `true` if a PDB that requires Pods covers the Pod.

@@ -1,11 +1,12 @@
 //! What a drain needs to know about a single Pod, and how its messages name Pods. Pure.
 
+use api_types::PodExt as _;
 use api_types::nodeop::DrainOptions;
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 
-use crate::state::observed::{controller, name, phase};
+use crate::state::observed::{controller, name};
 use crate::state::text::first_few;
 use crate::workloads::pods::{is_late, overdue};
 
@@ -77,8 +78,8 @@ pub(super) fn pvc_names(pod: &Pod) -> impl Iterator<Item = (String, String)> {
 }
 
 /// Returns `true` if the Pod is in a terminal phase. None of its containers runs, so it may stay.
-pub(super) fn is_terminal(pod: &Pod) -> bool {
-    matches!(phase(pod), Some("Succeeded" | "Failed")) && pod.metadata.deletion_timestamp.is_none()
+pub(super) fn may_stay(pod: &Pod) -> bool {
+    pod.is_terminal() && !pod.is_terminating()
 }
 
 /// Returns `true` if the Pod was deleted minutes ago, and still exists although all its containers

@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use api_types::nodeop::{DrainOptions, NodeStatus};
+use api_types::{NodeExt as _, PodExt as _};
 use futures::TryStreamExt as _;
 use k8s_openapi::api::core::v1::{Node, NodeSelector, PersistentVolume, Pod, Volume};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -19,14 +20,13 @@ use operator_runtime::untrusted;
 use super::facts::{Constraints, Facts, Mobility, PvcName, Target};
 use super::losses::Loss;
 use super::pdb;
-use super::pod::{ANNOTATION_MIRROR, full_name, is_terminal, pvc_names, volumes};
+use super::pod::{ANNOTATION_MIRROR, full_name, may_stay, pvc_names, volumes};
 use super::rules::{Group, Rule};
 use crate::annotations::claims::cordoned_by;
 use crate::context::Context;
 use crate::context::drain_memory_limit::{Reservation, Size};
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::observed::{OwnerId, is_cordoned, name, phase};
-use crate::workloads::pods::{is_available, node_of};
+use crate::state::observed::{OwnerId, name};
 use crate::workloads::read::{Desired, Scope, desired, visit_pods};
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::{ReadyCounts, Workload};
@@ -46,7 +46,7 @@ pub(super) fn target<'a>(
         nodes: &pass.nodes,
         options,
         reboots: pass.node_op.spec.reboot_on_success,
-        stays_cordoned: is_cordoned(node) && cordoned_by(node).is_none(),
+        stays_cordoned: node.is_cordoned() && cordoned_by(node).is_none(),
         own_controllers: own_controllers(pass.context),
         own_namespace: &pass.context.requests.lease_namespace,
         // `claimTime` is missing if the status write after the claim was lost.
@@ -232,7 +232,7 @@ async fn served_elsewhere(
     let mut healthy: BTreeSet<Workload> = pinned
         .iter()
         .copied()
-        .filter(|pod| is_available(pod) && !pdb::is_protected(pdbs, pod))
+        .filter(|pod| pod.is_available() && !pdb::is_protected(pdbs, pod))
         .filter_map(Workload::for_long_running_pod)
         .filter(|workload| recorded.get(workload) != Some(&1))
         .collect();
@@ -243,11 +243,11 @@ async fn served_elsewhere(
     let mut elsewhere = BTreeSet::new();
     for namespace in &namespaces {
         let examine = |workload: Workload, pod: &Pod| {
-            let host = node_of(pod).unwrap_or_default();
+            let host = pod.node_name().unwrap_or_default();
             let is_fine = if host == node {
-                is_available(pod) || pod.metadata.deletion_timestamp.is_some()
+                pod.is_available() || pod.is_terminating()
             } else {
-                is_available(pod) && !pass.is_losing_pods(host)
+                pod.is_available() && !pass.is_losing_pods(host)
             };
             if !is_fine {
                 healthy.remove(&workload);
@@ -296,7 +296,7 @@ async fn discount_finished_pods(
     for namespace in namespaces {
         let subtract = |pod: Pod| {
             for pdb in &mut doubtful {
-                if is_terminal(&pod) && pdb::selects(pdb, &pod) {
+                if may_stay(&pod) && pdb::selects(pdb, &pod) {
                     let expected = &mut pdb.status.get_or_insert_default().expected_pods;
                     *expected = expected.map(|count| count.saturating_sub(1));
                 }
@@ -454,7 +454,7 @@ fn on_node(node: &str) -> ListParams {
 /// Drops the fields that a drain does not read. Returns `None` for a finished Pod, because the
 /// kubelet limits the number of running Pods, but finished Pods can pile up.
 pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
-    if is_terminal(&pod) {
+    if may_stay(&pod) {
         return None;
     }
     pod.annotations_mut()
@@ -515,7 +515,7 @@ async fn with_sibling_outside(
         let params = ListParams::default().fields(&format!("metadata.namespace={namespace}"));
         let mut others = pin!(context.requests.stream::<Pod>(&params));
         while let Some(other) = others.try_next().await? {
-            if phase(&other) != Some("Running") {
+            if other.phase() != Some("Running") {
                 continue;
             }
             let controller = OwnerId::named_by(&other.metadata);
@@ -560,7 +560,7 @@ pub(crate) async fn has_unused_volumes(pass: &ReconcileContext<'_>, node: &str) 
     }
     // The filter keeps no Pod, so memory does not grow with the list.
     let remove_used = |pod: Pod| {
-        if !is_terminal(&pod) {
+        if !may_stay(&pod) {
             for pvc in pvc_names(&pod) {
                 unused.remove(&pvc);
             }

@@ -3,6 +3,7 @@
 //! A Pod is *pinned* if its node selector, affinity, tolerations or volumes allow no other node. A
 //! PodDisruptionBudget (PDB) is *an operator's* if a custom resource owns the PDB or the Pod.
 
+use api_types::PodExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use operator_runtime::untrusted;
 use strum::{EnumIter, IntoEnumIterator as _, IntoStaticStr};
@@ -12,8 +13,7 @@ use super::losses::Loss;
 use super::pdb;
 use super::pod::{explain_termination, full_name, is_stuck_terminating, pvc_names};
 use crate::annotations::claims::claimed_by;
-use crate::state::observed::{name, phase};
-use crate::workloads::pods::is_available;
+use crate::state::observed::name;
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::Workload;
 
@@ -150,7 +150,7 @@ impl Rule {
             Self::Exempt => target.is_exempt(pod),
             Self::Own => target.is_own(pod),
             Self::StuckTerminating => target.reboots && is_stuck_terminating(pod, target.now),
-            Self::Terminating => pod.metadata.deletion_timestamp.is_some(),
+            Self::Terminating => pod.is_terminating(),
             Self::Returns => mobility == Mobility::Returns,
             Self::BrokenAndDenied => target.reboots && pdb::blocks_unready_pod(pdbs, pod),
             Self::Forbidden => {
@@ -286,7 +286,7 @@ impl Rule {
 
 /// Returns a PDB that can never allow this Ready Pod to go down with the node.
 fn never_allowed_loss<'a>(pod: &Pod, facts: &'a Facts<'_>) -> Option<&'a Loss<'a>> {
-    if !is_available(pod) {
+    if !pod.is_available() {
         return None;
     }
     facts
@@ -317,8 +317,8 @@ fn is_last_ready(pod: &Pod, facts: &Facts<'_>) -> bool {
 fn hands_over(pod: &Pod, facts: &Facts<'_>) -> bool {
     let target = facts.target;
     let looks_like_switchover = pdb::custom_owner(&pod.metadata).is_some()
-        && phase(pod) == Some("Running")
-        && !is_available(pod)
+        && pod.phase() == Some("Running")
+        && !pod.is_available()
         && !target.is_new(pod)
         && facts.pdbs_of(pod).is_empty();
     looks_like_switchover
@@ -362,7 +362,7 @@ fn is_spare_replica(pod: &Pod, facts: &Facts<'_>) -> bool {
         && Workload::for_long_running_pod(pod)
             .is_some_and(|workload| facts.served_elsewhere.contains(&workload));
     // After an administrator's cordon, the replacement would stay Pending.
-    is_available(pod) && !facts.target.stays_cordoned && (has_pdb || is_served_elsewhere)
+    pod.is_available() && !facts.target.stays_cordoned && (has_pdb || is_served_elsewhere)
 }
 
 #[cfg(test)]

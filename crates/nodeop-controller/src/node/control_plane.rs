@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::NodeExt as _;
 use api_types::agent::NodeRole;
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodeReason, NodeStatus};
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
@@ -21,9 +22,9 @@ use crate::annotations::claims::{self, Owner, claimed_by};
 use crate::annotations::verification;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::entry::{is_in_progress, role};
+use crate::state::entry::role;
 use crate::state::explanation::Explanation;
-use crate::state::observed::{is_control_plane, label, serves_control_plane};
+use crate::state::observed::label;
 use crate::state::reason::WaitReason;
 
 /// Name of the Lease that is the lock of the control plane. It is never released: it counts only
@@ -50,7 +51,7 @@ pub(crate) fn is_serialized(spec: &NodeOpSpec, role: NodeRole) -> bool {
 pub(crate) fn unconfirmed_role(spec: &NodeOpSpec, name: &str, node: &Node) -> Option<Explanation> {
     let claims_role = label(node, "node.k0sproject.io/role") == Some("control-plane")
         || label(node, "node.kubernetes.io/microk8s-controlplane").is_some();
-    (claims_role && !is_control_plane(node) && is_serialized(spec, NodeRole::ControlPlane)).then(
+    (claims_role && !node.is_control_plane() && is_serialized(spec, NodeRole::ControlPlane)).then(
         || {
             Explanation::new(
                 "The node calls itself a control-plane node, but has no such role label.",
@@ -69,7 +70,7 @@ fn others<'a>(
 ) -> impl Iterator<Item = (&'a String, &'a Arc<Node>)> {
     nodes
         .iter()
-        .filter(move |(other, node)| *other != name && is_control_plane(node))
+        .filter(move |(other, node)| *other != name && node.is_control_plane())
 }
 
 /// Returns another control-plane node that is down, and the cause.
@@ -78,7 +79,7 @@ pub(crate) fn other_down(
     name: &str,
 ) -> Option<(String, String)> {
     others(nodes, name)
-        .find_map(|(other, node)| Some((other.clone(), serves_control_plane(node).err()?)))
+        .find_map(|(other, node)| Some((other.clone(), node.serves_control_plane().err()?)))
 }
 
 /// Returns `true` if a new control-plane node has joined in place of the deleted node `name`, and
@@ -94,7 +95,7 @@ pub(crate) fn has_replacement(
         } else {
             entry.since.is_some() && node.metadata.creation_timestamp >= entry.since
         };
-        is_new && is_control_plane(node) && serves_control_plane(node).is_ok()
+        is_new && node.is_control_plane() && node.serves_control_plane().is_ok()
     })
 }
 
@@ -111,7 +112,10 @@ fn remaining_report_delay(
 ) -> Option<SignedDuration> {
     let created = node_op.creation_timestamp();
     let is_older = created.is_none_or(|created| created.0 < now - leads_for);
-    let control_plane_nodes = nodes.values().filter(|node| is_control_plane(node)).count();
+    let control_plane_nodes = nodes
+        .values()
+        .filter(|node| node.is_control_plane())
+        .count();
     let remaining = MAX_REPORT_DELAY - leads_for;
     (is_older && control_plane_nodes > 1 && remaining.is_positive()).then_some(remaining)
 }
@@ -144,7 +148,7 @@ pub(crate) async fn blocker(
             );
             return Ok(Some((WaitReason::ControlPlaneBusy, message)));
         }
-        let cause = match serves_control_plane(&node) {
+        let cause = match node.serves_control_plane() {
             Err(cause) => cause,
             Ok(()) if has_heartbeat(pass.context, other).await? => continue,
             Ok(()) => "it is shown as Ready, but its kubelet has not renewed its Lease".to_owned(),
@@ -189,7 +193,7 @@ async fn goes_first(
         .and_then(|status| status.node_statuses.get(other));
     Ok(entry.is_some_and(|entry| {
         let waits = entry.reason == Some(NodeReason::ControlPlaneBusy);
-        is_in_progress(entry) && (!waits || (*claimant == pass.owner && other < name))
+        entry.is_in_progress() && (!waits || (*claimant == pass.owner && other < name))
     }))
 }
 
@@ -331,7 +335,7 @@ async fn other_holder(
                 .flat_map(|status| &status.node_statuses)
                 .any(|(name, entry)| {
                     let node = nodes.get(name).map(AsRef::as_ref);
-                    is_in_progress(entry) && role(entry, node) == NodeRole::ControlPlane
+                    entry.is_in_progress() && role(entry, node) == NodeRole::ControlPlane
                 })
         }
     };
@@ -373,7 +377,7 @@ mod tests {
         let labels = json!({"node-role.kubernetes.io/control-plane": ""});
         let mut down = Arc::unwrap_or_clone(node("s2", &labels));
         down.status = None;
-        let cause = serves_control_plane(&down).unwrap_err();
+        let cause = down.serves_control_plane().unwrap_err();
         let nodes = [("s1", node("s1", &labels)), ("s2", Arc::new(down))];
         let nodes = nodes.map(|(name, node)| (name.to_owned(), node)).into();
         assert_eq!(other_down(&nodes, "s1"), Some(("s2".to_owned(), cause)));

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use api_types::NodeExt as _;
 use api_types::nodeop::NodeStatus;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
@@ -20,7 +21,6 @@ use crate::observe::owning_upgrade::{self, Hold};
 use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::observe::{admission, other_operations};
 use crate::state::entry::role;
-use crate::state::observed::{boot_id, is_cordoned, is_protected, readiness};
 use crate::state::reason::WaitReason;
 
 /// If a check takes longer than this, it reads the Node and the control plane again at its end. A
@@ -179,7 +179,7 @@ async fn check_cluster(
         return failed(Unmet::ControlPlane(reason, message));
     }
     let is_claimed = claimed_by(&node).as_ref() == Some(&pass.owner);
-    if !is_claimed || (spec.cordons() && !is_cordoned(&node)) {
+    if !is_claimed || (spec.cordons() && !node.is_cordoned()) {
         return failed(Unmet::NotClaimed(Box::new(node)));
     }
     // The node may have become a control-plane node after its claim.
@@ -207,19 +207,19 @@ fn check_node(
     if action == NodeAction::Reboot && pass.node_op.spec.paused {
         return Some(Unmet::Paused);
     }
-    if is_protected(node) {
+    if node.is_protected() {
         return Some(Unmet::Protected);
     }
     if let Some(other) = claimed_by(node).filter(|other| *other != pass.owner) {
         return Some(Unmet::OtherOperation(other.display()));
     }
-    readiness(node).err().map(Unmet::NodeNotReady)
+    node.readiness().err().map(Unmet::NodeNotReady)
 }
 
 /// Returns `true` if the node is Ready and its boot ID differs from the recorded one.
 pub(crate) fn has_rebooted(node: &Node, entry: &NodeStatus) -> bool {
-    let boots = boot_id(node).zip(entry.internal.boot_id.as_deref());
-    readiness(node).is_ok() && boots.is_some_and(|(current, recorded)| current != recorded)
+    let boots = node.boot_id().zip(entry.internal.boot_id.as_deref());
+    node.is_ready() && boots.is_some_and(|(current, recorded)| current != recorded)
 }
 
 #[cfg(test)]

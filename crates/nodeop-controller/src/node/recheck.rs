@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::Purpose;
 use api_types::nodeop::{NodeOp, NodePhase, NodeStatus, NodeStep, Recheck};
 use k8s_openapi::api::core::v1::Node;
@@ -15,8 +16,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::annotations::claims::{Owner, claimed_by, is_same_node};
-use crate::state::entry::{self, StepOutcome, is_in_progress};
-use crate::state::observed::{boot_id, readiness};
+use crate::state::entry::{self, StepOutcome};
 
 /// Time for which a node is watched after its success. It covers the rollback watchdog, which waits
 /// 30 minutes by default. Later outages do not stop the operation, because edge devices are
@@ -27,7 +27,7 @@ const WATCH: SignedDuration = SignedDuration::from_hours(1);
 pub(crate) fn in_progress(entries: &BTreeMap<String, NodeStatus>) -> Option<&String> {
     entries
         .iter()
-        .find(|(_, entry)| entry.internal.recheck.is_some() && is_in_progress(entry))
+        .find(|(_, entry)| entry.internal.recheck.is_some() && entry.is_in_progress())
         .map(|(name, _)| name)
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn failed(entries: &BTreeMap<String, NodeStatus>) -> Option<&String> 
 
 /// Returns `true` if the node has rebooted since it was verified.
 pub(crate) fn has_left_verified_boot(node: &Node, entry: &NodeStatus) -> bool {
-    boot_id(node)
+    node.boot_id()
         .zip(entry.internal.verified_boot_id.as_deref())
         .is_some_and(|(current, verified)| current != verified)
 }
@@ -76,7 +76,7 @@ pub(crate) fn reopen(
             is_same_node(node, entry) && !is_taken_over(node, owner) && now < until.0
         });
         match node {
-            Some(node) if readiness(node).is_err() || has_left_verified_boot(node, entry) => {
+            Some(node) if !node.is_ready() || has_left_verified_boot(node, entry) => {
                 entry.internal.recheck = Some(Recheck::AfterOutage);
                 entry::apply(entry, StepOutcome::Next(NodeStep::Soaking), purpose, now);
             }

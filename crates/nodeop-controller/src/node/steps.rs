@@ -15,6 +15,7 @@ mod verify;
 
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::nodeop::{NodeStatus, NodeStep, Recheck, ResolvedImage};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::{ApiError, Result};
@@ -26,8 +27,8 @@ use crate::node::control_plane;
 use crate::node::recheck;
 use crate::observe::admission::explain_error;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::entry::{StepOutcome, is_disrupted, is_in_progress, role};
-use crate::state::observed::{self, readiness};
+use crate::state::entry::{StepOutcome, role};
+use crate::state::observed;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::stall;
 use crate::state::unreadable::explain_unreadable;
@@ -110,7 +111,7 @@ pub(crate) async fn reconcile_node(
             }
             Err(error) => wait_if_rejected(entry.step, error)?,
         },
-        None if is_in_progress(&entry) => node_is_gone(pass, name, &entry).await?,
+        None if entry.is_in_progress() => node_is_gone(pass, name, &entry).await?,
         None => return Ok(NodeUpdate::Entry(None)),
     };
     let entry = conclude(pass, name, node.as_deref(), entry, outcome).await?;
@@ -257,7 +258,7 @@ fn is_down_while_none_may_start(
     node: &Node,
     entry: &NodeStatus,
 ) -> bool {
-    !is_in_progress(entry) && !pass.closed_gates.is_empty() && readiness(node).is_err()
+    !entry.is_in_progress() && !pass.closed_gates.is_empty() && !node.is_ready()
 }
 
 /// Returns the Node with which the status entry started. If the cache does not have it, the API
@@ -290,7 +291,7 @@ async fn node_is_gone(
     // A machine that joins under the same name must not run the command.
     command::end_unfinished_job(pass, name).await?;
     if control_plane::is_serialized(&pass.node_op.spec, role(entry, None))
-        && is_disrupted(entry)
+        && entry.is_disrupted()
         && !control_plane::has_replacement(&pass.nodes, name, entry)
     {
         let message = format!(

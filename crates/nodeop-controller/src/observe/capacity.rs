@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::nodeop::{NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::annotations::claims::{claimed_by, cordoned_by};
-use crate::state::observed::{is_cordoned, readiness, readiness_since};
 use crate::state::text::first_few;
 
 /// How long a node that is not Ready still counts as a scheduling target. This is the default
@@ -20,11 +20,12 @@ const MAX_SHORT_OUTAGE: SignedDuration = SignedDuration::from_mins(30);
 /// in place regardless of their PDBs.
 pub(crate) fn takes_pods(node: &Node, now: Timestamp) -> bool {
     if claimed_by(node).is_some() {
-        return !is_cordoned(node) || cordoned_by(node).is_some();
+        return !node.is_cordoned() || cordoned_by(node).is_some();
     }
-    let is_recent =
-        readiness_since(node).is_none_or(|since| now.duration_since(since) < MAX_SHORT_OUTAGE);
-    !is_cordoned(node) && (readiness(node).is_ok() || is_recent)
+    let is_recent = node
+        .readiness_since()
+        .is_none_or(|since| now.duration_since(since) < MAX_SHORT_OUTAGE);
+    !node.is_cordoned() && (node.is_ready() || is_recent)
 }
 
 /// Returns the warning that nodes other than `except` are down, although no operation is processing
@@ -36,7 +37,7 @@ pub(crate) fn other_nodes_not_ready(
     let down: Vec<&String> = nodes
         .iter()
         .filter(|(name, _)| Some(name.as_str()) != except)
-        .filter(|(_, node)| readiness(node).is_err() && claimed_by(node).is_none())
+        .filter(|(_, node)| !node.is_ready() && claimed_by(node).is_none())
         .map(|(name, _)| name)
         .collect();
     let names = first_few(&down, ", ", ToString::to_string);
@@ -55,7 +56,7 @@ pub(crate) fn is_losing_pods(entry: Option<&NodeStatus>, node: Option<&Node>) ->
         Some(NodeStep::Draining) => entry.internal.claim_time.is_some() || entry.reason.is_none(),
         step => step.is_some_and(NodeStep::is_out_of_service),
     });
-    is_own || node.is_some_and(|node| is_cordoned(node) && claimed_by(node).is_some())
+    is_own || node.is_some_and(|node| node.is_cordoned() && claimed_by(node).is_some())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::names::LABEL_NODE;
 use api_types::nodeop::{NodeOpSpec, NodeStatus, PreflightBasis};
 use k8s_openapi::api::batch::v1::Job;
@@ -15,7 +16,7 @@ use crate::annotations::claims::{Owner, claimed_by};
 use crate::context::Context;
 use crate::objects::label_value;
 use crate::state::entry::has_preflight;
-use crate::state::observed::{boot_id, is_ended, job_result, label};
+use crate::state::observed::{is_ended, job_result, label};
 
 /// The Jobs that other operations have on one node.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +40,7 @@ impl NodeJobs {
     /// Returns the basis of a preflight that starts now.
     pub(crate) fn preflight_basis(&self, node: &Node) -> PreflightBasis {
         PreflightBasis {
-            boot_id: boot_id(node).map(str::to_owned),
+            boot_id: node.boot_id().map(str::to_owned),
             last_job_time: self.newest.clone(),
         }
     }
@@ -49,7 +50,7 @@ impl NodeJobs {
         // The status stores whole seconds.
         let second = |time: &Option<Time>| time.as_ref().map(|time| time.0.as_second());
         entry.internal.preflight.as_ref().is_none_or(|basis| {
-            basis.boot_id.as_deref() != boot_id(node)
+            basis.boot_id.as_deref() != node.boot_id()
                 || second(&self.newest) > second(&basis.last_job_time)
         })
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::conditions::Reason;
 use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, lists_node};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
@@ -18,7 +19,6 @@ use crate::observe::other_operations::OtherOperations;
 use crate::observe::pod_events::PodEvents;
 use crate::state::blocker::Blocker;
 use crate::state::entry::StepOutcome;
-use crate::state::observed::readiness;
 use crate::state::timeouts::{ObservedTime, Position, Timeouts};
 
 /// A rechecked node that holds back the commands and reboots of the others.
@@ -116,7 +116,7 @@ impl ReconcileContext<'_> {
         has_completed
             && spec.reboot_on_success
             && !has_finished_before
-            && readiness(node).is_ok()
+            && node.is_ready()
             && claimed_by(node).is_none_or(|claimant| claimant == self.owner)
     }
 

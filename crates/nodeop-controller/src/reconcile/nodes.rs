@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::NodeExt as _;
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodePhase, NodeStatus, NodeStep, ResolvedImage};
 use futures::future::{join, ready};
 use futures::{StreamExt as _, stream};
@@ -13,10 +14,9 @@ use tracing::Instrument as _;
 use crate::cleanup::{self, FailedPods};
 use crate::context::Context;
 use crate::node::steps::{NodeUpdate, reconcile_node, uncordon_last_nodes};
-use crate::objects::role_of;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{self, Selection};
-use crate::state::entry::{StepOutcome, is_finished, is_in_progress, new_entry};
+use crate::state::entry::{StepOutcome, new_entry};
 use crate::state::image;
 use crate::workloads::fail_nodes::fail_suspects;
 
@@ -41,7 +41,7 @@ pub(super) async fn act(pass: &ReconcileContext<'_>, mut entries: Entries) -> Re
     let span = |name: &str| tracing::info_span!("node", node = name);
     let reconciles: Vec<_> = entries
         .iter()
-        .filter(|(_, entry)| !is_finished(entry))
+        .filter(|(_, entry)| !entry.is_finished())
         .map(|(name, entry)| {
             let update = reconcile_node(pass, name, entry, &image).instrument(span(name));
             join(ready(name.clone()), update)
@@ -81,7 +81,7 @@ pub(super) async fn act(pass: &ReconcileContext<'_>, mut entries: Entries) -> Re
         }
     }
     // A node that has just rebooted is verified again, and gets its result from that.
-    failed_suspects.retain(|name, _| entries.get(name).is_none_or(is_finished));
+    failed_suspects.retain(|name, _| entries.get(name).is_none_or(NodeStatus::is_finished));
     entries.extend(failed_suspects);
     uncordon_last_nodes(pass, &mut entries).await?;
     Ok(Acted {
@@ -99,7 +99,7 @@ pub(super) async fn apply_selection(
 ) -> Result<()> {
     let forgotten: Vec<String> = entries
         .extract_if(.., |name, entry| {
-            !is_finished(entry) && !is_in_progress(entry) && !selection.keeps(name)
+            !entry.is_finished() && !entry.is_in_progress() && !selection.keeps(name)
         })
         .map(|(name, _)| name)
         .collect();
@@ -119,7 +119,7 @@ pub(super) async fn apply_selection(
     for (name, step) in preflights.chain(starts) {
         let node = pass.nodes.get(name);
         let entry = entries.entry(name.clone()).or_insert_with(|| NodeStatus {
-            role: node.map(|node| role_of(node)),
+            role: node.map(|node| node.role()),
             joined_later: node.is_some_and(|node| selection::has_joined_later(pass.node_op, node)),
             ..new_entry(step, node.and_then(|node| node.uid()), pass.now)
         });
@@ -149,7 +149,7 @@ pub(super) async fn delete_pods_of_completed_nodes(
         let was_unfinished = before
             .node_statuses
             .get(name)
-            .is_some_and(|previous| !is_finished(previous));
+            .is_some_and(|previous| !previous.is_finished());
         if was_unfinished && entry.phase == NodePhase::Completed {
             cleanup::delete_node_pods(context, written, name, FailedPods::Delete).await?;
         }

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use api_types::conditions::{Reason, has_finished, types};
-use api_types::nodeop::{NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, Phase};
+use api_types::nodeop::{NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeStatus, Phase};
 use api_types::nodeopupgrade::NodeOpUpgrade;
 use api_types::rollout::{PostRolloutJobState as State, PreRolloutJobState, RolloutStatus};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
@@ -24,7 +24,6 @@ use crate::context::Context;
 use crate::objects::post_rollout::{RolloutEnd, post_rollout_job, post_rollout_job_name};
 use crate::observe::admission::explain_error;
 use crate::observe::owning_upgrade;
-use crate::state::entry::is_in_progress;
 use crate::state::observed::{JobResult, controller, job_result};
 
 /// Interval of the checks whether the upgrade has ended, which no watch reports.
@@ -65,7 +64,12 @@ pub(crate) fn record_started_nodes(spec: &NodeOpSpec, status: &mut NodeOpStatus)
             .is_some_and(PreRolloutJobState::was_created);
     let state = if spec.rollout.after_last_node.is_none() {
         None
-    } else if has_prepared || status.node_statuses.values().any(is_in_progress) {
+    } else if has_prepared
+        || status
+            .node_statuses
+            .values()
+            .any(NodeStatus::is_in_progress)
+    {
         Some(State::Pending)
     } else {
         // If the operation has resumed for a new node, any state but Pending belongs to its

@@ -8,7 +8,7 @@ use operator_runtime::names::short_hash;
 use operator_runtime::report::Report;
 
 use crate::rollout::selection::{self, Selection, View};
-use crate::state::entry::{has_preflight, is_finished, is_in_progress};
+use crate::state::entry::has_preflight;
 
 /// Maximum number of node names in one log line.
 const NAMES_PER_LINE: usize = 20;
@@ -26,7 +26,7 @@ pub(crate) fn log_selection(view: &View<'_>, selection: &Selection) {
     let in_progress = view
         .entries
         .values()
-        .filter(|entry| is_in_progress(entry))
+        .filter(|entry| entry.is_in_progress())
         .count();
     for (verdict, names) in selection::verdicts(view, selection) {
         for names in names.chunks(NAMES_PER_LINE) {
@@ -88,7 +88,7 @@ pub(crate) fn events(
     let mut events = Vec::new();
     for (name, entry) in &after.node_statuses {
         let previous = before.node_statuses.get(name).unwrap_or(&none);
-        if is_finished(previous) && previous.phase == entry.phase {
+        if previous.is_finished() && previous.phase == entry.phase {
             continue;
         }
         events.extend(new_warnings(name, previous, entry));
@@ -146,7 +146,7 @@ fn new_warnings<'a>(
 /// Returns the Event about a wait that may need an administrator. A new cause is a new Event.
 fn new_wait(name: &str, previous: &NodeStatus, entry: &NodeStatus) -> Option<Report> {
     let reason = entry.reason.filter(|reason| reason.needs_attention())?;
-    if is_finished(entry) || (previous.reason == entry.reason && previous.message == entry.message)
+    if entry.is_finished() || (previous.reason == entry.reason && previous.message == entry.message)
     {
         return None;
     }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::detection::current_boot_state;
 use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{
@@ -18,7 +19,6 @@ use crate::annotations::claims::{claimed_by, is_same_node};
 use crate::annotations::repair::has_cordon_of_failure;
 use crate::annotations::verification;
 use crate::state::entry::MAX_MESSAGE_BYTES;
-use crate::state::observed::{is_cordoned, readiness};
 use crate::state::text::sentences;
 
 /// Returns `true` if a node is still going to fall back, or may still come back or be rolled back,
@@ -95,7 +95,7 @@ fn updated(name: &str, before: &NodeStatus, node: Option<&Node>) -> Option<NodeS
     } else {
         before.fallback.clone()
     };
-    let has_just_returned = is_down(before) && node.is_some_and(|node| readiness(node).is_ok());
+    let has_just_returned = is_down(before) && node.is_some_and(|node| node.is_ready());
     let has_just_left = may_be_rolled_back(before) && node.is_some_and(is_rolled_back);
     if fallback == before.fallback && !has_just_returned && !has_just_left {
         return None;
@@ -131,7 +131,7 @@ fn describe(name: &str, entry: &NodeStatus, node: Option<&Node>) -> String {
         (_, Some(fallback)) => fallback.describe(name),
         (_, None) => String::new(),
     };
-    let cordon = if node.is_some_and(is_cordoned) {
+    let cordon = if node.is_some_and(Node::is_cordoned) {
         "The node was left cordoned"
     } else {
         ""

@@ -1,8 +1,9 @@
 //! The gates that must be open before a node starts: pause, maintenance windows, admission, health
 //! checks, the pre-rollout Job, and the lock of the control plane.
 
+use api_types::NodeExt as _;
 use api_types::conditions::Reason;
-use api_types::nodeop::NodeOp;
+use api_types::nodeop::{NodeOp, NodeStatus};
 use api_types::rollout::{PreRolloutJobState, RolloutStatus};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::jiff::Timestamp;
@@ -12,7 +13,7 @@ use operator_runtime::owners::is_controlled_by;
 use crate::context::Context;
 use crate::health::{self, Health};
 use crate::node::control_plane;
-use crate::objects::{agent_image, pre_rollout_job, pre_rollout_job_name, role_of};
+use crate::objects::{agent_image, pre_rollout_job, pre_rollout_job_name};
 use crate::observe::admission::{self, explain_rejection};
 use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -20,7 +21,7 @@ use crate::rollout::selection::{Selection, Stop, View, select_repairs};
 use crate::rollout::windows::Opening;
 use crate::rollout::{status, validate, windows};
 use crate::state::blocker::Blocker;
-use crate::state::entry::{has_preflight, has_started};
+use crate::state::entry::has_preflight;
 use crate::state::observed::{JobResult, job_result};
 use crate::workloads::healed_nodes::recovered_nodes;
 
@@ -121,7 +122,8 @@ pub(crate) async fn check_gates(
     }
     if let Some(before) = &spec.rollout.before_first_node
         && rollout.before_first_node != Some(PreRolloutJobState::Succeeded)
-        && (rollout.before_first_node.is_some() || !view.entries.values().any(has_started))
+        && (rollout.before_first_node.is_some()
+            || !view.entries.values().any(NodeStatus::has_started))
         && let Some(blocker) = follow_pre_rollout_job(pass, &before.cron_job, rollout).await?
     {
         if rollout.before_first_node == Some(PreRolloutJobState::Failed) {
@@ -132,7 +134,7 @@ pub(crate) async fn check_gates(
     }
     let is_serialized = |name: &String| {
         let node = pass.nodes.get(name);
-        node.is_some_and(|node| control_plane::is_serialized(spec, role_of(node)))
+        node.is_some_and(|node| control_plane::is_serialized(spec, node.role()))
     };
     if selection.start.iter().any(is_serialized)
         && let Some(other) = control_plane::other_lock_holder(context, pass.node_op).await?

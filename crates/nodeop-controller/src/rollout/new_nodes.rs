@@ -8,14 +8,13 @@ use operator_runtime::conditions;
 
 use crate::annotations::claims::is_same_node;
 use crate::rollout::selection::{Selection, View};
-use crate::state::entry::{is_failed_worker, is_finished, is_lost};
 
 /// Returns why new nodes are not included although the spec asks for them.
 pub(crate) fn exclusion(view: &View<'_>, selection: &Selection) -> Option<String> {
     if !view.node_op.spec.rollout.include_new_nodes {
         return None;
     }
-    if let Some((name, _)) = view.entries.iter().find(|(_, entry)| is_lost(entry)) {
+    if let Some((name, _)) = view.entries.iter().find(|(_, entry)| entry.is_lost()) {
         return Some(format!(
             "No new node is included, because {name} disappeared while the operation was working \
              on it."
@@ -60,7 +59,7 @@ pub(crate) fn deleted_nodes<'a>(view: &View<'a>) -> Vec<(&'a String, &'a NodeSta
         let is_failed_control_plane =
             entry.phase == NodePhase::Failed && entry.role == Some(NodeRole::ControlPlane);
         let node = view.nodes.get(*name);
-        is_finished(entry)
+        entry.is_finished()
             && !is_failed_control_plane
             && !node.is_some_and(|node| is_same_node(node, entry))
     };
@@ -71,7 +70,7 @@ pub(crate) fn deleted_nodes<'a>(view: &View<'a>) -> Vec<(&'a String, &'a NodeSta
 /// machine would let a bad command run forever.
 pub(crate) fn prune(status: &mut NodeOpStatus, name: &str) {
     let entry = status.node_statuses.remove(name);
-    if entry.as_ref().is_some_and(is_failed_worker) {
+    if entry.as_ref().is_some_and(NodeStatus::is_failed_worker) {
         let scope = status.scope.get_or_insert_default();
         scope.pruned_failures = Some(scope.pruned_failures.unwrap_or_default().saturating_add(1));
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::NodeExt as _;
 use api_types::agent::NodeRole;
 use api_types::conditions::Reason;
 use api_types::names::ANNOTATION_DO_NOT_DISRUPT;
@@ -17,16 +18,13 @@ use crate::annotations::claims::cordoned_by;
 use crate::drain;
 use crate::health::{self, Health};
 use crate::node::control_plane::{is_serialized, other_down, unconfirmed_role};
-use crate::objects::role_of;
 use crate::observe::admission;
 use crate::observe::capacity::other_nodes_not_ready;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{View, selected};
 use crate::rollout::status::signed;
 use crate::rollout::{gates, unexamined};
-use crate::state::observed::{
-    has_disk_pressure, is_control_plane, is_cordoned, is_protected, readiness, unsuitable,
-};
+use crate::state::observed::unsuitable;
 use crate::state::reason::{REPAIR_CONTROL_PLANE, REPAIR_NODE};
 use crate::state::text::first_few;
 use crate::state::timeouts::SETTLE_TIME;
@@ -117,7 +115,7 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
     let group = |name: &str, role: NodeRole| {
         let nodes: Vec<String> = selected
             .iter()
-            .filter(|(name, node)| role_of(node) == role && !blocked.contains(name))
+            .filter(|(name, node)| node.role() == role && !blocked.contains(name))
             .map(|(name, _)| (*name).clone())
             .collect();
         PreviewGroup {
@@ -214,7 +212,7 @@ fn cluster_warnings(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
     let control_plane = pass
         .nodes
         .values()
-        .filter(|node| is_control_plane(node))
+        .filter(|node| node.is_control_plane())
         .count();
     if control_plane == 0 && pass.node_op.purpose().is_part_of_upgrade() {
         let message = "The control plane has no Node, so it is not upgraded. Unless it is hosted, \
@@ -242,7 +240,9 @@ fn cordoned_by_administrator(
 ) -> Option<PreviewBlocker> {
     let names: Vec<&String> = selected
         .iter()
-        .filter(|(_, node)| is_cordoned(node) && cordoned_by(node).is_none() && !is_protected(node))
+        .filter(|(_, node)| {
+            node.is_cordoned() && cordoned_by(node).is_none() && !node.is_protected()
+        })
         .map(|(name, _)| *name)
         .collect();
     if names.is_empty() || !pass.node_op.spec.reboot_on_success {
@@ -265,21 +265,21 @@ fn node_blocker(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReas
     if let Some(why) = unsuitable(node) {
         return Some((NodeReason::Skipped, why));
     }
-    if spec.disrupts() && is_protected(node) {
+    if spec.disrupts() && node.is_protected() {
         let message = format!(
             "The node has the annotation {ANNOTATION_DO_NOT_DISRUPT}. To include it, run \
              `kubectl annotate node {name} {ANNOTATION_DO_NOT_DISRUPT}-`."
         );
         return Some((NodeReason::Protected, message));
     }
-    if let Err(cause) = readiness(node) {
+    if let Err(cause) = node.readiness() {
         let message = format!("The node is not Ready: {cause}. {REPAIR_NODE}");
         return Some((NodeReason::NodeNotReady, message));
     }
     if let Some(why) = unconfirmed_role(spec, name, node) {
         return Some((NodeReason::PreflightFailed, why.to_string()));
     }
-    if has_disk_pressure(node) {
+    if node.has_disk_pressure() {
         let message =
             "The node has DiskPressure, so its kubelet rejects new Pods. Free disk space.";
         return Some((NodeReason::PodNotStarting, message.to_owned()));
@@ -288,7 +288,7 @@ fn node_blocker(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReas
         let message = format!("NodeOp {other} works on the node.");
         return Some((NodeReason::NodeClaimed, message));
     }
-    if is_serialized(spec, role_of(node))
+    if is_serialized(spec, node.role())
         && let Some((other, cause)) = other_down(view.nodes, name)
     {
         let message =

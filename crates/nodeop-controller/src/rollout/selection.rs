@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::agent::NodeRole;
 use api_types::conditions::Reason;
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
@@ -21,14 +22,10 @@ use crate::annotations::repair::{has_cordon_of_failure, needs_repair};
 use crate::annotations::verification;
 use crate::node::control_plane::is_serialized;
 use crate::node::recheck;
-use crate::objects::role_of;
 use crate::rollout::unexamined;
 use crate::state::blocker::Blocker;
-use crate::state::entry::{
-    StepOutcome, has_preflight, has_started, is_disrupted, is_failed_worker, is_finished,
-    is_in_progress, is_lost, role,
-};
-use crate::state::observed::{annotation, is_control_plane, is_protected, readiness, unsuitable};
+use crate::state::entry::{StepOutcome, has_preflight, role};
+use crate::state::observed::{annotation, unsuitable};
 use crate::state::reason::REPAIR_NODE;
 use crate::state::stall::is_stalled;
 
@@ -190,7 +187,8 @@ pub(crate) enum NodeVerdict {
 /// Returns the function that says why a node is not [`selected`].
 fn exclusion(view: &View<'_>) -> impl Fn(&Node) -> Option<NodeVerdict> {
     let spec = &view.node_op.spec;
-    let admits_new_nodes = spec.rollout.include_new_nodes && !view.entries.values().any(is_lost);
+    let admits_new_nodes =
+        spec.rollout.include_new_nodes && !view.entries.values().any(NodeStatus::is_lost);
     move |node| {
         if !view.selector.matches(node.labels()) && !lists_node(&spec.include_nodes, node) {
             Some(NodeVerdict::SelectorMismatch)
@@ -217,7 +215,7 @@ pub(crate) fn verdicts<'a>(
         if view
             .entries
             .get(name)
-            .is_some_and(|entry| is_finished(entry) || is_in_progress(entry))
+            .is_some_and(|entry| entry.is_finished() || entry.is_in_progress())
         {
             continue;
         }
@@ -245,7 +243,7 @@ enum Group {
 
 impl Group {
     fn for_node(node: &Node) -> Self {
-        if is_control_plane(node) {
+        if node.is_control_plane() {
             Self::ControlPlane
         } else {
             Self::Workers
@@ -324,7 +322,7 @@ fn scope(view: &View<'_>, selected: &[(&String, &Node)]) -> OperationScope {
     let recorded = status.and_then(|status| status.scope).unwrap_or_default();
     let workers = selected
         .iter()
-        .filter(|(_, node)| !is_control_plane(node))
+        .filter(|(_, node)| !node.is_control_plane())
         .count();
     let signed = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     OperationScope {
@@ -344,7 +342,7 @@ fn free_slots(view: &View<'_>, scope: OperationScope) -> usize {
     let in_progress = view
         .entries
         .values()
-        .filter(|entry| is_in_progress(entry))
+        .filter(|entry| entry.is_in_progress())
         .count();
     let slots = view.node_op.spec.slots(nodes).min(MAX_IN_PROGRESS);
     slots.saturating_sub(in_progress)
@@ -356,7 +354,7 @@ fn is_preparing(entry: &NodeStatus) -> bool {
         entry.reason,
         Some(NodeReason::NodeNotReady | NodeReason::NodeClaimed | NodeReason::ControlPlaneBusy)
     );
-    !is_finished(entry) && !is_in_progress(entry) && !is_unavailable
+    !entry.is_finished() && !entry.is_in_progress() && !is_unavailable
 }
 
 /// Returns the nodes that would get a slot now if they had passed their preflight.
@@ -387,7 +385,7 @@ pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
     let cordoned = view
         .entries
         .iter()
-        .filter(|(_, entry)| is_disrupted(entry) && entry.step != Some(NodeStep::Soaking));
+        .filter(|(_, entry)| entry.is_disrupted() && entry.step != Some(NodeStep::Soaking));
     if !cordoned
         .clone()
         .all(|(_, entry)| is_stalled(entry, view.now))
@@ -409,7 +407,7 @@ pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
     })?;
     let broken_worker = selected(view)
         .into_iter()
-        .find(|(name, node)| !is_control_plane(node) && awaits_repair(view, name, node));
+        .find(|(name, node)| !node.is_control_plane() && awaits_repair(view, name, node));
     match broken_worker {
         Some((worker, _)) if view.is_control_plane(earliest, entry) => Some(worker.clone()),
         _ => Some(earliest.clone()),
@@ -421,7 +419,7 @@ pub(crate) fn repairs(view: &View<'_>) -> BTreeSet<String> {
     selected(view)
         .into_iter()
         .filter(|(_, node)| needs_repair(&view.node_op.spec, node))
-        .filter(|(_, node)| claimed_by(node).is_none() && !is_protected(node))
+        .filter(|(_, node)| claimed_by(node).is_none() && !node.is_protected())
         .map(|(name, _)| name.clone())
         .collect()
 }
@@ -438,15 +436,15 @@ pub(crate) fn next_repair(view: &View<'_>) -> Option<String> {
 fn awaits_repair(view: &View<'_>, name: &str, node: &Node) -> bool {
     needs_repair(&view.node_op.spec, node)
         && claimed_by(node).is_none()
-        && readiness(node).is_ok()
-        && !is_protected(node)
+        && node.is_ready()
+        && !node.is_protected()
         && view.entries.get(name).is_none_or(is_preparing)
 }
 
 /// Returns the node for which others have given up their slots, until it is uncordoned.
 fn awaited(view: &View<'_>, selected: &[(&String, &Node)]) -> Option<String> {
     let is_awaited = |name: &&String| match view.entries.get(*name) {
-        Some(entry) if is_in_progress(entry) => entry.step != Some(NodeStep::Soaking),
+        Some(entry) if entry.is_in_progress() => entry.step != Some(NodeStep::Soaking),
         _ => selected
             .iter()
             .any(|(other, node)| other == name && awaits_repair(view, name, node)),
@@ -481,7 +479,7 @@ fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
             }
             _ if is_isolated_failure(view, entry) => {}
             _ if view.is_control_plane(name, entry) => has_failed_control_plane = true,
-            _ => failed_workers += usize::from(is_failed_worker(entry)),
+            _ => failed_workers += usize::from(entry.is_failed_worker()),
         }
     }
     if spec.stops_on_failure() && (has_failed_control_plane || failed_workers > 0) {
@@ -539,15 +537,15 @@ fn workers<'a>(
         return Workers::MayStart;
     }
     let mut unfinished = selected.iter().filter(|(name, node)| {
-        is_control_plane(node) && !view.entries.get(*name).is_some_and(is_finished)
+        node.is_control_plane() && !view.entries.get(*name).is_some_and(NodeStatus::is_finished)
     });
-    let is_left_out = |node: &Node| spec.disrupts() && is_protected(node);
+    let is_left_out = |node: &Node| spec.disrupts() && node.is_protected();
     let pending = unfinished
         .clone()
         .find(|(name, node)| !is_left_out(node) && may_start(name, node));
     let in_progress = view
         .control_plane_entries()
-        .find(|(_, entry)| is_in_progress(entry));
+        .find(|(_, entry)| entry.is_in_progress());
     if let Some(name) = in_progress
         .map(|(name, _)| name)
         .or(pending.map(|(name, _)| *name))
@@ -615,7 +613,7 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
         is_order_held: false,
         is_control_plane_busy: view
             .control_plane_entries()
-            .any(|(_, entry)| is_in_progress(entry)),
+            .any(|(_, entry)| entry.is_in_progress()),
     };
     let mut selection = Selection {
         stop: stop(view, scope),
@@ -634,12 +632,12 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
         needs_repair(spec, node)
             && view.entries.get(*name).is_some_and(|entry| {
                 entry.step == Some(NodeStep::Draining)
-                    || !is_finished(entry) && verification::fallback(node).is_some()
+                    || !entry.is_finished() && verification::fallback(node).is_some()
             })
     });
     for (name, node) in selected.iter().copied() {
         let entry = view.entries.get(name);
-        if entry.is_some_and(|entry| is_finished(entry) || is_in_progress(entry)) {
+        if entry.is_some_and(|entry| entry.is_finished() || entry.is_in_progress()) {
             continue;
         }
         if let Some(why) = unsuitable(node) {
@@ -648,7 +646,7 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
                 .push((name.clone(), StepOutcome::Skipped(why)));
             continue;
         }
-        if spec.disrupts() && is_protected(node) {
+        if spec.disrupts() && node.is_protected() {
             selection.protected.push(name.clone());
             continue;
         }
@@ -660,12 +658,12 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
             selection.note(gate.reason, || gate.message.clone());
         }
         match workers {
-            Workers::WaitFor(other) if !is_control_plane(node) => {
+            Workers::WaitFor(other) if !node.is_control_plane() => {
                 selection.note(Reason::ControlPlaneBusy, || {
                     format!("The workers wait for control-plane node {other}.")
                 });
             }
-            Workers::NeverStart(other) if !is_control_plane(node) => {
+            Workers::NeverStart(other) if !node.is_control_plane() => {
                 selection.stop = Some(Stop::ControlPlane(other.clone()));
             }
             _ => {
@@ -697,7 +695,7 @@ fn advance(
         });
         return;
     }
-    if let Err(cause) = readiness(node) {
+    if let Err(cause) = node.readiness() {
         // Give the node a status entry, so that the time until `nodeReadyTimeoutSeconds` is
         // counted.
         if entry.is_none() && view.closed_gate.is_none() {
@@ -724,7 +722,7 @@ fn advance(
         capacity.is_order_held |= starts_preflight || is_recent;
         return;
     }
-    let is_serialized = is_serialized(spec, role_of(node));
+    let is_serialized = is_serialized(spec, node.role());
     let must_wait = view.closed_gate.is_some()
         || capacity.is_order_held
         || capacity.slots == 0
@@ -761,7 +759,7 @@ fn fallen_back(view: &View<'_>, selected: &[(&String, &Node)]) -> Vec<String> {
         })
         .filter(|(name, _)| {
             view.entries.get(*name).is_none_or(|entry| {
-                !has_started(entry) || entry.state == Some(NodeState::Unchanged)
+                !entry.has_started() || entry.state == Some(NodeState::Unchanged)
             })
         })
         .map(|(name, _)| (*name).clone())
@@ -773,7 +771,8 @@ fn inherited_cordons(view: &View<'_>) -> Vec<String> {
     view.nodes
         .iter()
         .filter(|(name, node)| {
-            has_inherited_cordon(node, &owner) && !view.entries.get(*name).is_some_and(is_finished)
+            has_inherited_cordon(node, &owner)
+                && !view.entries.get(*name).is_some_and(NodeStatus::is_finished)
         })
         .map(|(name, _)| name.clone())
         .collect()

@@ -21,7 +21,6 @@ use operator_runtime::text::one_line;
 use crate::rollout::selection::{Selection, Stop};
 use crate::rollout::unexamined;
 use crate::state::blocker::Blocker;
-use crate::state::entry::{is_finished, is_in_progress, is_lost};
 use crate::state::observed::label;
 use crate::state::text::{first_few, sentences};
 
@@ -161,7 +160,7 @@ pub(crate) fn next(
     }
     for (name, entry) in entries
         .iter_mut()
-        .filter(|(_, entry)| !(is_large && is_finished(entry)))
+        .filter(|(_, entry)| !(is_large && entry.is_finished()))
     {
         let previous = before.node_statuses.get(name);
         let is_same = previous.is_some_and(|previous| timeless(previous) == timeless(entry));
@@ -322,7 +321,7 @@ fn count(entries: &BTreeMap<String, NodeStatus>, selection: &Selection) -> NodeC
     let number = |predicate: &dyn Fn(&NodeStatus) -> bool| {
         signed(entries.values().filter(|entry| predicate(entry)).count())
     };
-    let running = number(&is_in_progress);
+    let running = number(&NodeStatus::is_in_progress);
     let completed = number(&|entry| entry.phase == NodePhase::Completed);
     let failed = number(&|entry| entry.phase == NodePhase::Failed);
     let pending = signed(selection.pending.len() + selection.protected.len());
@@ -424,7 +423,7 @@ fn is_idle_node(entry: &NodeStatus) -> bool {
             entry.reason,
             Some(NodeReason::NodeNotReady | NodeReason::NodeClaimed | NodeReason::ControlPlaneBusy)
         );
-    is_finished(entry) || entry.step == Some(NodeStep::Waiting) || is_unavailable
+    entry.is_finished() || entry.step == Some(NodeStep::Waiting) || is_unavailable
 }
 
 fn skips(counts: &NodeCounts) -> String {
@@ -661,7 +660,7 @@ fn new_nodes(
     entries: &BTreeMap<String, NodeStatus>,
     selection: &Selection,
 ) -> String {
-    if node_op.spec.rollout.include_new_nodes && entries.values().any(is_lost) {
+    if node_op.spec.rollout.include_new_nodes && entries.values().any(NodeStatus::is_lost) {
         return " No new node is included, in case the command resets machines.".to_owned();
     }
     let pruned = selection.scope.pruned_failures;

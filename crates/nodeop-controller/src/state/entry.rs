@@ -1,9 +1,10 @@
 //! The entry of one node in `status.nodeStatuses`, and the outcomes that change it. Pure functions.
 
+use api_types::NodeExt as _;
 use api_types::Purpose;
 use api_types::agent::{NodeRole, UpgradeCode, WatchdogBlocker, code_of};
 use api_types::nodeop::{
-    InternalStatus, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, NodeWarning,
+    InternalStatus, NodeOpSpec, NodePhase, NodeReason, NodeStatus, NodeStep, NodeWarning,
 };
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -11,7 +12,6 @@ use k8s_openapi::jiff::Timestamp;
 use operator_runtime::text::one_line;
 
 use crate::state::explanation::Explanation;
-use crate::state::observed::is_control_plane;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::sentences;
 
@@ -55,52 +55,6 @@ impl StepOutcome {
     }
 }
 
-/// Returns `true` if the node has a result.
-pub(crate) fn is_finished(entry: &NodeStatus) -> bool {
-    entry.phase.is_terminal()
-}
-
-/// Returns `true` if the node holds a slot. Nothing changes on a node before it gets a slot.
-pub(crate) fn is_in_progress(entry: &NodeStatus) -> bool {
-    !is_finished(entry) && entry.step.is_some_and(NodeStep::has_slot)
-}
-
-/// Returns `true` if the node holds a slot and is no longer waiting for its claim. A node that is
-/// only verified again is never claimed, so it does not count.
-pub(crate) fn is_disrupted(entry: &NodeStatus) -> bool {
-    is_in_progress(entry)
-        && entry.internal.recheck.is_none()
-        && (entry.internal.claim_time.is_some() || entry.step.is_some_and(NodeStep::has_drained))
-}
-
-/// Returns `true` if the node holds a slot, or has held one until its result. Reads only fields
-/// that survive status compaction.
-pub(crate) fn has_started(entry: &NodeStatus) -> bool {
-    match entry.phase {
-        NodePhase::Completed => entry.reason != Some(NodeReason::Skipped),
-        NodePhase::Failed => entry.state != Some(NodeState::NotStarted),
-        NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => is_in_progress(entry),
-    }
-}
-
-/// Returns `true` if a worker counts against `stopOnFailure` and `maxFailures`. A worker that
-/// failed as not Ready before it started does not count, because the operation cannot be the cause.
-pub(crate) fn is_failed_worker(entry: &NodeStatus) -> bool {
-    let was_never_ready = entry.reason == Some(NodeReason::NodeNotReady) && !has_started(entry);
-    entry.phase == NodePhase::Failed && !was_never_ready
-}
-
-/// Returns `true` if the Node has disappeared, or has not come back from its reboot, while the
-/// operation was working on it. This happens if the command resets machines, which then join as new
-/// nodes.
-pub(crate) fn is_lost(entry: &NodeStatus) -> bool {
-    let is_deleted = matches!(
-        entry.reason,
-        Some(NodeReason::NodeReplaced | NodeReason::ControlPlaneNodeLost)
-    );
-    is_deleted || entry.state == Some(NodeState::Down)
-}
-
 /// Returns `true` if a Pod pulls the images and checks each node before it gets a slot.
 pub(crate) fn has_preflight(spec: &NodeOpSpec) -> bool {
     spec.disrupts() || spec.preflight.is_some()
@@ -110,9 +64,9 @@ pub(crate) fn has_preflight(spec: &NodeOpSpec) -> bool {
 /// about which nothing is known counts as a control-plane node.
 pub(crate) fn role(entry: &NodeStatus, node: Option<&Node>) -> NodeRole {
     match (entry.role, node) {
-        (_, Some(node)) if is_control_plane(node) => NodeRole::ControlPlane,
+        (_, Some(node)) if node.is_control_plane() => NodeRole::ControlPlane,
         (Some(role), _) => role,
-        (None, None) if !is_finished(entry) => NodeRole::ControlPlane,
+        (None, None) if !entry.is_finished() => NodeRole::ControlPlane,
         // Status compaction drops the role of finished workers.
         (None, _) => NodeRole::Worker,
     }

@@ -1,28 +1,22 @@
 //! Interprets Nodes, Jobs and Pods. Pure functions of the objects as the API server has them.
 
 use api_types::agent::{OverridableCheck, StepResult, UpgradeCode};
-use api_types::names::{
-    AGENT_CONTAINER, ANNOTATION_DO_NOT_DISRUPT, CONTAINER_NAME, CONTROL_PLANE_LABELS,
-    COPY_AGENT_CONTAINER, VALUE_TRUE,
-};
+use api_types::identifier;
+use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, COPY_AGENT_CONTAINER};
+use api_types::{NodeExt as _, PodExt as _};
 use console::strip_ansi_codes;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{
-    ContainerState, ContainerStateTerminated, ContainerStatus, Node, NodeCondition, NodeSystemInfo,
-    Pod,
+    ContainerState, ContainerStateTerminated, ContainerStatus, Node, Pod,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
     ManagedFieldsEntry, ObjectMeta, OwnerReference,
 };
-use k8s_openapi::jiff::Timestamp;
 use kube::Resource;
-use operator_runtime::text::identifier;
 
 use crate::state::explanation::Explanation;
 use crate::state::image::Pull;
 
-/// Condition by which k3s says whether a control-plane node is a healthy, voting etcd member.
-const ETCD_IS_VOTER: &str = "EtcdIsVoter";
 /// Reasons of containers whose image cannot be pulled. Source: `pkg/kubelet/images/types.go` in
 /// Kubernetes.
 const IMAGE_REASONS: [&str; 7] = [
@@ -107,68 +101,6 @@ pub(crate) fn trim_pod(pod: &mut Pod) {
     }
 }
 
-fn condition<'a>(node: &'a Node, name: &str) -> Option<&'a NodeCondition> {
-    let conditions = node.status.as_ref()?.conditions.as_ref()?;
-    conditions.iter().find(|condition| condition.type_ == name)
-}
-
-/// Returns an error with the cause if the kubelet does not report Ready.
-pub(crate) fn readiness(node: &Node) -> Result<(), String> {
-    let Some(ready) = condition(node, "Ready") else {
-        return Err("its kubelet has not reported yet".to_owned());
-    };
-    if ready.status == "True" {
-        return Ok(());
-    }
-    Err(quote(ready).to_owned())
-}
-
-/// Returns the message of a condition, or else its reason.
-fn quote(condition: &NodeCondition) -> &str {
-    let message = condition.message.as_deref().filter(|text| !text.is_empty());
-    let cause = message
-        .or(condition.reason.as_deref())
-        .unwrap_or("no reason given");
-    // Kubernetes ends its messages with a full stop, and ours continue after them.
-    cause.trim_end_matches(['.', ' '])
-}
-
-/// Returns when the node's Ready condition last changed, or `None` if that is unknown.
-pub(crate) fn readiness_since(node: &Node) -> Option<Timestamp> {
-    let since = condition(node, "Ready")?.last_transition_time.as_ref()?;
-    Some(since.0)
-}
-
-/// Returns `true` if the node's kubelet is short of disk space. It then admits only critical Pods.
-pub(crate) fn has_disk_pressure(node: &Node) -> bool {
-    condition(node, "DiskPressure").is_some_and(|pressure| pressure.status == "True")
-}
-
-/// Returns an error with the cause if the control plane cannot count on the node: it is not Ready,
-/// or its etcd member is unhealthy or has no vote.
-pub(crate) fn serves_control_plane(node: &Node) -> Result<(), String> {
-    readiness(node)?;
-    match condition(node, ETCD_IS_VOTER) {
-        Some(voter) if voter.status != "True" => Err(format!(
-            "its kubelet is up, but its condition {ETCD_IS_VOTER} is {}: {}",
-            voter.status,
-            quote(voter)
-        )),
-        _ => Ok(()),
-    }
-}
-
-/// Returns `true` if Pods can start on the node.
-pub(crate) fn is_schedulable(node: &Node) -> bool {
-    !is_cordoned(node) && readiness(node).is_ok()
-}
-
-/// Returns `true` if the node is unschedulable.
-pub(crate) fn is_cordoned(node: &Node) -> bool {
-    let spec = node.spec.as_ref();
-    spec.is_some_and(|spec| spec.unschedulable == Some(true))
-}
-
 /// Returns the field managers of `spec.unschedulable`: the clients that have set the current
 /// cordon.
 pub(crate) fn cordon_managers(node: &Node) -> impl Iterator<Item = &str> {
@@ -185,26 +117,6 @@ fn manages_cordon(entry: &ManagedFieldsEntry) -> bool {
     fields.is_some_and(|fields| fields.0["f:spec"].get("f:unschedulable").is_some())
 }
 
-fn info(node: &Node) -> Option<&NodeSystemInfo> {
-    node.status.as_ref()?.node_info.as_ref()
-}
-
-/// Returns the boot ID that the kubelet reports, or `None` if it is empty. An empty ID would differ
-/// from the recorded ID, and be mistaken for a reboot.
-pub(crate) fn boot_id(node: &Node) -> Option<&str> {
-    Some(identifier(&info(node)?.boot_id)).filter(|id| !id.is_empty())
-}
-
-/// Returns the ID that the firmware gives the node's machine, if it has one.
-pub(crate) fn system_uuid(node: &Node) -> Option<&str> {
-    Some(info(node)?.system_uuid.as_str()).filter(|id| !id.is_empty())
-}
-
-/// Returns the node's Kubernetes version.
-pub(crate) fn kubelet_version(node: &Node) -> &str {
-    info(node).map_or("", |info| &info.kubelet_version)
-}
-
 /// Returns the value of one of our annotations.
 pub(crate) fn annotation<'a>(object: &'a impl Resource, key: &str) -> Option<&'a str> {
     let annotations = object.meta().annotations.as_ref()?;
@@ -218,28 +130,13 @@ pub(crate) fn label<'a>(object: &'a impl Resource, key: &str) -> Option<&'a str>
     annotation(object, key).or_else(|| labels.get(key).map(String::as_str))
 }
 
-/// Returns `true` if the annotation `operator.kairos.io/do-not-disrupt` protects the node.
-pub(crate) fn is_protected(node: &Node) -> bool {
-    annotation(node, ANNOTATION_DO_NOT_DISRUPT) == Some(VALUE_TRUE)
-}
-
-/// Returns `true` if the node has a role label of the control plane.
-pub(crate) fn is_control_plane(node: &Node) -> bool {
-    node.metadata
-        .labels
-        .iter()
-        .flatten()
-        .any(|(key, _)| CONTROL_PLANE_LABELS.contains(&key.as_str()))
-}
-
 /// Returns a message if the node cannot run commands, because it is not a Linux machine.
 pub(crate) fn unsuitable(node: &Node) -> Option<String> {
-    let labels = node.metadata.labels.as_ref();
-    let is_virtual = labels
-        .and_then(|labels| labels.get("type"))
-        .is_some_and(|type_| type_ == "virtual-kubelet");
-    let system = match info(node).map_or("", |info| info.operating_system.as_str()) {
-        _ if is_virtual => "a virtual kubelet",
+    let system = match node
+        .info()
+        .map_or("", |info| info.operating_system.as_str())
+    {
+        _ if node.is_virtual() => "a virtual kubelet",
         "" | "linux" => return None,
         other => other,
     };
@@ -290,11 +187,6 @@ pub(crate) fn is_ended(job: &Job) -> bool {
     deadline == Some(DEADLINE_IN_THE_PAST)
 }
 
-/// Returns the phase of a Pod.
-pub(crate) fn phase(pod: &Pod) -> Option<&str> {
-    pod.status.as_ref()?.phase.as_deref()
-}
-
 /// The progress of a Pod that this controller has created.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Progress {
@@ -331,7 +223,7 @@ pub(crate) fn progress(pod: &Pod) -> Progress {
             Some(explanation) => last_part(&explanation.cause, MAX_OUTPUT_BYTES),
             None => output(ended),
         }),
-        None if phase(pod) == Some("Succeeded") => Progress::Succeeded(String::new()),
+        None if pod.phase() == Some("Succeeded") => Progress::Succeeded(String::new()),
         None if command.is_some_and(|state| state.running.is_some()) => Progress::Running,
         None => Progress::Starting(waiting_container(pod)),
     }
@@ -340,10 +232,7 @@ pub(crate) fn progress(pod: &Pod) -> Progress {
 /// Returns `true` if the Pod failed for an external reason: the kubelet has stopped it, for example
 /// because the node had no memory left, or another client has deleted it.
 pub(crate) fn is_lost(pod: &Pod) -> bool {
-    let restarts = pod
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.restart_policy.as_deref());
+    let restarts = pod.restart_policy();
     let reason = failed_container(pod)
         .or_else(|| Some(failed_injected_container(pod)?.1))
         .and_then(|failed| failed.reason.as_deref());
@@ -353,7 +242,7 @@ pub(crate) fn is_lost(pod: &Pod) -> bool {
             status.reason.is_some()
                 || is_interrupted
                 || restarts == Some("OnFailure")
-                || pod.metadata.deletion_timestamp.is_some()
+                || pod.is_terminating()
         } else {
             // The kubelet may report the container before the phase.
             is_interrupted && restarts != Some("OnFailure")
@@ -364,16 +253,10 @@ pub(crate) fn is_lost(pod: &Pod) -> bool {
 /// Returns the name of a running container that an admission webhook has added to the Pod. A native
 /// sidecar is an init container, and does not count: the kubelet stops it.
 pub(crate) fn running_sidecar(pod: &Pod) -> Option<&str> {
-    let sidecar = pod
-        .status
-        .as_ref()?
-        .container_statuses
-        .iter()
-        .flatten()
-        .find(|container| {
-            let state = container.state.as_ref();
-            container.name != CONTAINER_NAME && state.is_some_and(|state| state.running.is_some())
-        })?;
+    let sidecar = pod.app_statuses().find(|container| {
+        let state = container.state.as_ref();
+        container.name != CONTAINER_NAME && state.is_some_and(|state| state.running.is_some())
+    })?;
     Some(&sidecar.name)
 }
 
@@ -415,14 +298,10 @@ fn explanation(ended: &ContainerStateTerminated) -> Option<Explanation> {
 /// containers from running.
 fn failed_injected_container(pod: &Pod) -> Option<(&str, &ContainerStateTerminated)> {
     let has_run = state(pod, CONTAINER_NAME).is_some_and(|state| state.terminated.is_some());
-    if phase(pod) != Some("Failed") || has_run || failed_container(pod).is_some() {
+    if pod.phase() != Some("Failed") || has_run || failed_container(pod).is_some() {
         return None;
     }
-    pod.status
-        .as_ref()?
-        .init_container_statuses
-        .iter()
-        .flatten()
+    pod.init_statuses()
         .filter_map(|container| {
             Some((
                 container.name.as_str(),
@@ -446,20 +325,11 @@ pub(crate) fn describe_failure(command: &str, pod: &Pod) -> Option<Explanation> 
 
 /// Returns the containers that this controller has put into the Pod.
 fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    pod.status
-        .iter()
-        .flat_map(|status| {
-            status
-                .init_container_statuses
-                .iter()
-                .flatten()
-                .chain(status.container_statuses.iter().flatten())
-        })
-        .filter(|found| {
-            let name = found.name.as_str();
-            [CONTAINER_NAME, AGENT_CONTAINER, COPY_AGENT_CONTAINER].contains(&name)
-                || name.starts_with(IMAGE_CONTAINER)
-        })
+    pod.statuses().filter(|found| {
+        let name = found.name.as_str();
+        [CONTAINER_NAME, AGENT_CONTAINER, COPY_AGENT_CONTAINER].contains(&name)
+            || name.starts_with(IMAGE_CONTAINER)
+    })
 }
 
 /// Returns the state of the container with this name.
@@ -532,11 +402,6 @@ pub(crate) fn pull(pod: &Pod) -> Pull<'_> {
     } else {
         Pull::Pending
     }
-}
-
-/// Returns the CPU architecture of a node, such as `amd64`.
-pub(crate) fn architecture(node: &Node) -> &str {
-    info(node).map_or("", |info| identifier(&info.architecture))
 }
 
 /// Returns why the Pod does not start, if a container says so. `PodInitializing` and
@@ -672,7 +537,7 @@ mod tests {
             (json!({"node.k0sproject.io/role": "worker"}), false),
             (json!({}), false),
         ] {
-            assert_eq!(is_control_plane(&node("a", &labels)), expected, "{labels}");
+            assert_eq!(node("a", &labels).is_control_plane(), expected, "{labels}");
         }
     }
 
@@ -682,7 +547,7 @@ mod tests {
             let mut conditions =
                 vec![json!({"type": "Ready", "status": ready, "message": "It stopped."})];
             conditions.extend(voter.map(|voter| json!({"type": "EtcdIsVoter", "status": voter})));
-            serves_control_plane(&as_read(&json!({"status": {"conditions": conditions}})))
+            as_read::<Node>(&json!({"status": {"conditions": conditions}})).serves_control_plane()
         };
         assert_eq!(server("True", None), Ok(()));
         assert_eq!(server("True", Some("True")), Ok(()));
@@ -695,7 +560,7 @@ mod tests {
             server("Unknown", Some("True")),
             Err("It stopped".to_owned())
         );
-        assert!(serves_control_plane(&Node::default()).is_err());
+        assert!(Node::default().serves_control_plane().is_err());
     }
 
     /// k3s writes these conditions in `pkg/etcd/etcd.go`.
@@ -712,8 +577,8 @@ mod tests {
                 {"type": "Ready", "status": "True"},
                 {"type": "EtcdIsVoter", "status": "False", "reason": reason, "message": message},
             ]);
-            let node = as_read(&json!({"status": {"conditions": conditions}}));
-            let cause = serves_control_plane(&node).unwrap_err();
+            let node: Node = as_read(&json!({"status": {"conditions": conditions}}));
+            let cause = node.serves_control_plane().unwrap_err();
             let quote = format!("EtcdIsVoter is False: {}", message.trim_end());
             assert!(cause.ends_with(&quote), "{cause}");
         }

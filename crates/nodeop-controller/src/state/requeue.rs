@@ -10,7 +10,7 @@ use operator_runtime::reconcile::Next;
 
 use crate::health;
 use crate::state::blocker::Blocker;
-use crate::state::entry::{has_preflight, is_finished, is_in_progress};
+use crate::state::entry::has_preflight;
 
 /// Delay after a conflict, and before a node that had to give up its slot gets another one.
 const SOON: Duration = Duration::from_secs(1);
@@ -82,7 +82,9 @@ pub(crate) fn after_pass(
         .filter(|(then, entry)| then.is_none_or(|then| then.step != entry.step))
         .collect();
     let has_lost_slot = advanced.iter().any(|(then, entry)| {
-        then.is_some_and(is_in_progress) && !is_in_progress(entry) && !is_finished(entry)
+        then.is_some_and(NodeStatus::is_in_progress)
+            && !entry.is_in_progress()
+            && !entry.is_finished()
     });
     // For a plain command, a node that starts running or finishes needs no immediate pass.
     // Otherwise, Jobs that finish one by one would each cause a status write.
@@ -100,7 +102,7 @@ pub(crate) fn after_pass(
     let node_delays = after
         .node_statuses
         .iter()
-        .filter(|(name, entry)| !is_finished(entry) && !has_error(name))
+        .filter(|(name, entry)| !entry.is_finished() && !has_error(name))
         .map(|(_, entry)| node_delay(spec, entry, now))
         .chain(errors.map(|errors| errors.delay));
     let blocker_delay = blocker.map(|blocker| match blocker.reason {

@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::nodeop::{NodeStatus, Stall};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-
-use crate::state::observed::is_schedulable;
 
 /// Time without a change after which a node counts as stalled. The scheduler and operators should
 /// have reacted to a cordon or an eviction by then.
@@ -68,6 +67,6 @@ pub(crate) fn is_still_stalled(
 }
 
 fn count_schedulable(nodes: &BTreeMap<String, Arc<Node>>) -> i64 {
-    let count = nodes.values().filter(|node| is_schedulable(node)).count();
+    let count = nodes.values().filter(|node| node.is_schedulable()).count();
     i64::try_from(count).unwrap_or(i64::MAX)
 }

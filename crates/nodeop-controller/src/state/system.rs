@@ -1,11 +1,12 @@
 //! Recognizes the system that a node runs, from what its Node reports. Pure.
 
+use api_types::NodeExt as _;
 use api_types::detection::current_boot_state;
 use api_types::names::ANNOTATION_FAILED_SYSTEM;
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::names::short_hash;
 
-use crate::state::observed::{annotation, boot_id};
+use crate::state::observed::annotation;
 
 /// Returns the value of the annotation `failed-system` for what the node runs now.
 pub(crate) fn failed_system(node: &Node) -> String {
@@ -27,16 +28,12 @@ pub(crate) fn runs_failed_system(node: &Node) -> bool {
 }
 
 fn boot_hash(node: &Node) -> String {
-    short_hash(&[boot_id(node).unwrap_or_default()])
+    short_hash(&[node.boot_id().unwrap_or_default()])
 }
 
 /// Returns a hash of the versions that the kubelet reports, which differ between most images.
 pub(crate) fn versions_hash(node: &Node) -> String {
-    let info = node
-        .status
-        .as_ref()
-        .and_then(|status| status.node_info.clone())
-        .unwrap_or_default();
+    let info = node.info().cloned().unwrap_or_default();
     short_hash(&[
         &info.os_image,
         &info.kernel_version,

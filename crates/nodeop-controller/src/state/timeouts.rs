@@ -51,7 +51,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use strum::AsRefStr;
 
-use crate::state::entry::{self, StepOutcome, is_finished};
+use crate::state::entry::{self, StepOutcome};
 use crate::state::explanation::Explanation;
 use crate::state::reason::{FailureReason, WaitReason};
 
@@ -449,7 +449,7 @@ impl Timeouts<'_> {
     pub(crate) fn record(&self, entry: &mut NodeStatus, outcome: StepOutcome, now: Timestamp) {
         let step_before = entry.step;
         entry::apply(entry, outcome, self.purpose, now);
-        if is_finished(entry) {
+        if entry.is_finished() {
             return;
         }
         let Some(step) = entry.step else {

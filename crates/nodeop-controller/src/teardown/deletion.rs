@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use api_types::names::{LABEL_NODE, LABEL_OPERATION};
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, NodeState, NodeStatus, NodeStep};
+use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -26,8 +27,8 @@ use crate::node::control_plane;
 use crate::node::preconditions::has_rebooted;
 use crate::objects::job_name;
 use crate::objects::label_value;
-use crate::state::entry::{is_disrupted, role};
-use crate::state::observed::{job_result, label, phase, readiness};
+use crate::state::entry::role;
+use crate::state::observed::{job_result, label};
 use crate::state::requeue::Outcome;
 use crate::workloads::claim::{self, Ending};
 
@@ -177,7 +178,7 @@ async fn stop_work(context: &Context, node_op: &WatchedNodeOp, now: Timestamp) -
             continue;
         }
         cleanup::delete_pod(context, &pod).await?;
-        let has_finished = matches!(phase(&pod), Some("Succeeded" | "Failed"));
+        let has_finished = matches!(pod.phase(), Some("Succeeded" | "Failed"));
         let can_disrupt = is_reboot_pod(&pod) || (is_of_job && !has_finished);
         let gone_by = pod.metadata.deletion_timestamp.as_ref();
         let is_overdue = gone_by.is_some_and(|time| now.duration_since(time.0) >= MAX_POD_WAIT);
@@ -214,7 +215,7 @@ fn changed_nodes<'a>(
         .status
         .iter()
         .flat_map(|status| &status.node_statuses)
-        .filter(|(name, entry)| is_disrupted(entry) && has_job(name, entry))
+        .filter(|(name, entry)| entry.is_disrupted() && has_job(name, entry))
         .collect()
 }
 
@@ -233,7 +234,7 @@ async fn control_plane_waits(
         .status
         .iter()
         .flat_map(|status| &status.node_statuses)
-        .filter(|(_, entry)| is_disrupted(entry));
+        .filter(|(_, entry)| entry.is_disrupted());
     for (name, entry) in disrupted {
         let role = role(entry, nodes.get(name).map(AsRef::as_ref));
         let deadline = reboot_deadline(node_op, entry, deleted);
@@ -271,7 +272,7 @@ fn may_be_rebooting(node: &Node, entry: &NodeStatus, now: Timestamp) -> bool {
     let would_be_down = not_after.is_none_or(|time| now.duration_since(time.0) >= MAX_REPORT_DELAY);
     entry.step == Some(NodeStep::Rebooting)
         && !has_rebooted(node, entry)
-        && (readiness(node).is_err() || !would_be_down)
+        && (!node.is_ready() || !would_be_down)
 }
 
 /// Releases the claimed nodes that do not wait. One failure does not stop the others, and is

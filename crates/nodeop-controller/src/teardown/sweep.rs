@@ -12,7 +12,7 @@ use std::time::Duration;
 use api_types::conditions::has_finished;
 use api_types::names::ANNOTATION_CORDONED_BY;
 use api_types::next_boot::NextBoot;
-use api_types::nodeop::{NodeOp, NodePhase};
+use api_types::nodeop::{NodeOp, NodePhase, NodeStatus};
 use api_types::nodeopupgrade::NodeOpUpgrade;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
@@ -26,7 +26,6 @@ use crate::annotations::marks;
 use crate::annotations::verification::{self, PendingVerification};
 use crate::cleanup::has_finalizer;
 use crate::context::{Context, WatchedNodeOp};
-use crate::state::entry::is_in_progress;
 use crate::state::observed::annotation;
 use crate::workloads::claim::{self, Ending};
 use crate::workloads::record::RecordedWorkloads;
@@ -171,7 +170,7 @@ async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
             let entries = node_op.status.as_ref().map(|status| &status.node_statuses);
             let entry = entries.and_then(|entries| entries.get(node));
             // `kubectl replace` drops the finalizer of a running operation.
-            if has_finalizer(&node_op) || entry.is_some_and(is_in_progress) {
+            if has_finalizer(&node_op) || entry.is_some_and(NodeStatus::is_in_progress) {
                 return claims::forget_cordon(context, node, owner).await;
             }
             let has_left_it = entry.is_some_and(|entry| entry.phase == NodePhase::Failed);

@@ -4,14 +4,13 @@
 use std::collections::BTreeSet;
 
 use api_types::names::ANNOTATION_UNVERIFIED;
-use api_types::nodeop::{CordonOwner, NodeOp};
+use api_types::nodeop::{CordonOwner, NodeOp, NodeStatus};
+use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::api::Result;
 
-use super::pods::{
-    is_available, is_crash_looping, may_be_between_crashes, may_crash_again, node_of, pod_id,
-};
+use super::pods::{is_crash_looping, may_be_between_crashes, may_crash_again, pod_id};
 use super::read::{Scope, is_ignored, ready_on_node, visit_pods};
 use super::record::{MAX_UNREADY, RecordedWorkloads};
 use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
@@ -19,8 +18,7 @@ use crate::annotations::claims::{self, Cordon, Owner, RecordChange, claimed_by};
 use crate::annotations::repair::has_cordon_of_failure;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::entry::is_finished;
-use crate::state::observed::{annotation, is_control_plane, name, readiness_since};
+use crate::state::observed::{annotation, name};
 use crate::state::system::runs_failed_system;
 use crate::state::timeouts::min_ready;
 
@@ -91,7 +89,7 @@ fn inheritance(node: &Node, timeout_seconds: i32, now: Timestamp) -> RecordedWor
     let is_old = |time: Timestamp| now.duration_since(time) >= timeout;
     let is_in_service = !has_cordon_of_failure(node)
         && !runs_failed_system(node)
-        && readiness_since(node).is_some_and(is_old);
+        && node.readiness_since().is_some_and(is_old);
     match &record.interrupted_at {
         Some(time) if is_old(time.0) => record.only_short(),
         Some(_) => record,
@@ -113,7 +111,9 @@ fn inheritance(node: &Node, timeout_seconds: i32, now: Timestamp) -> RecordedWor
 /// node that has just completed. Its counts would then pass from each node to the next, even for a
 /// workload that has scaled down since.
 fn is_in_progress(pass: &ReconcileContext<'_>, node: &Node) -> bool {
-    let has_result = pass.recorded_entry(name(node)).is_some_and(is_finished);
+    let has_result = pass
+        .recorded_entry(name(node))
+        .is_some_and(NodeStatus::is_finished);
     claimed_by(node).is_some_and(|claimant| claimant != pass.owner || !has_result)
 }
 
@@ -121,7 +121,7 @@ fn is_in_progress(pass: &ReconcileContext<'_>, node: &Node) -> bool {
 /// node with a new k3s or k0s rolls out a new CoreDNS, for example, usually to another node.
 pub(super) fn waits_for_addons(node_op: &NodeOp, node: &Node) -> bool {
     let purpose = node_op.purpose();
-    (purpose.boots_new_image() || purpose.is_automatic_rollback()) && is_control_plane(node)
+    (purpose.boots_new_image() || purpose.is_automatic_rollback()) && node.is_control_plane()
 }
 
 /// Replaces the node's counts with cluster-wide counts, and adds the addons and the Pods that are
@@ -157,10 +157,10 @@ async fn count_in_cluster(
             let is_unstable = is_addon
                 && (may_be_between_crashes(pod, soak, pass.now) || is_crash_looping(pod, pass.now));
             // The waits would never accept a crash loop, so they must not expect its Pod either.
-            let host = node_of(pod).and_then(|host| pass.nodes.get(host));
+            let host = pod.node_name().and_then(|host| pass.nodes.get(host));
             let is_crashing = may_crash_again(pod, host.map(AsRef::as_ref), pass.now);
-            if !is_available(pod) || is_unstable || is_crashing {
-                if node_of(pod).is_some()
+            if !pod.is_available() || is_unstable || is_crashing {
+                if pod.node_name().is_some()
                     && !is_awaited(&workload, pod)
                     && record.unready.len() < MAX_UNREADY
                 {

@@ -6,14 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::PodExt as _;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 
-use super::pods::{
-    Runs, is_available, is_late, is_steady, may_crash_again, node_of, readiness_age, restarts,
-};
+use super::pods::{Runs, is_late, is_steady, may_crash_again, readiness_age, restarts};
 use super::record::RecordedWorkloads;
 use super::unready::{Cause, UnreadyPod};
 use super::workload::Workload;
@@ -121,19 +120,19 @@ impl PodCounts {
             nodes,
             now,
         } = baseline;
-        if pod.metadata.deletion_timestamp.is_some() {
+        if pod.is_terminating() {
             self.terminating += u32::from(!is_late(pod, now));
             return;
         }
         let has_restarted = location == Location::ThisNode && runs.is_interrupted(pod);
         self.has_restarted |= has_restarted;
-        let host = node_of(pod).and_then(|host| nodes.get(host));
+        let host = pod.node_name().and_then(|host| nodes.get(host));
         let is_proven = !may_crash_again(pod, host.map(AsRef::as_ref), now);
         let is_ready = match location {
             // The soak watches the Pods on this node, so they need not be steady yet.
-            Location::ThisNode => is_available(pod) && is_proven && !has_restarted,
+            Location::ThisNode => pod.is_available() && is_proven && !has_restarted,
             Location::UpgradedNode(_) => is_steady(pod, now) && is_proven,
-            _ => is_available(pod),
+            _ => pod.is_available(),
         };
         if is_ready {
             self.add_ready(pod, &location, now);
@@ -157,7 +156,7 @@ impl PodCounts {
                 least(self.first_unready_created.take(), pod.creation_timestamp());
         }
         if !is_upgraded || self.on_upgraded_nodes().count() < MAX_FAILED_UPGRADED_NODES {
-            let describe = if is_available(pod) && (has_restarted || restarts(pod) > 0) {
+            let describe = if pod.is_available() && (has_restarted || restarts(pod) > 0) {
                 UnreadyPod::flapping
             } else {
                 UnreadyPod::from_pod

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::NodeExt as _;
 use api_types::nodeop::{NodeOp, NodeState, NodeStatus, advice};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
@@ -12,12 +13,10 @@ use super::record::RecordedWorkloads;
 use super::unready::UnreadyPod;
 use crate::annotations::claims::{self, claimed_by};
 use crate::annotations::marks;
-use crate::objects::role_of;
 use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{self, StepOutcome};
 use crate::state::explanation::Explanation;
-use crate::state::observed::is_cordoned;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::{first_few, sentences};
 
@@ -127,7 +126,7 @@ pub(crate) async fn fail_suspects(
         };
         marks::set_after_success(pass.context, pass.node_op, &node).await?;
 
-        let state = if is_cordoned(&node) {
+        let state = if node.is_cordoned() {
             "The node was left cordoned"
         } else {
             "The node is schedulable"
@@ -141,7 +140,7 @@ pub(crate) async fn fail_suspects(
         entry.internal.pod_lacks_image = pod_lacks_image;
         entry.internal.watched_until = None;
         entry.internal.node_uid = node.uid();
-        entry.role.get_or_insert(role_of(&node));
+        entry.role.get_or_insert(node.role());
         entry::apply(
             &mut entry,
             StepOutcome::failed(WORKLOADS_NOT_READY, message),

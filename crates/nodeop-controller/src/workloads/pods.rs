@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod, PodCondition};
+use api_types::{NodeExt as _, PodExt as _};
+use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use operator_runtime::names::short_hash;
 
-use crate::state::observed::{phase, readiness_since};
 use crate::state::timeouts::SETTLE_TIME;
 
 /// A container that has run for this long is not in a crash loop. The kubelet resets its back-off
@@ -24,14 +24,9 @@ const REASON_LOST: &str = "Unknown";
 /// Maximum number of Pods whose restarts are noticed, which is the default limit of a node.
 const MAX_RUNS: usize = 110;
 
-fn ready_condition(pod: &Pod) -> Option<&PodCondition> {
-    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
-    conditions.iter().find(|found| found.type_ == "Ready")
-}
-
 /// Returns when the Pod last became Ready or unready, by the clock of its node.
 fn readiness_changed_at(pod: &Pod) -> Option<Timestamp> {
-    Some(ready_condition(pod)?.last_transition_time.as_ref()?.0)
+    Some(pod.condition("Ready")?.last_transition_time.as_ref()?.0)
 }
 
 /// Returns for how long the Pod has been Ready or unready. A node whose clock is far ahead gives a
@@ -49,27 +44,6 @@ pub(crate) fn is_late(pod: &Pod, now: Timestamp) -> bool {
 /// Returns the time since the end of a terminating Pod's grace period.
 pub(crate) fn overdue(pod: &Pod, now: Timestamp) -> Option<SignedDuration> {
     Some(now.duration_since(pod.metadata.deletion_timestamp.as_ref()?.0))
-}
-
-/// Returns `true` if the Pod is Ready and is not being deleted.
-pub(crate) fn is_available(pod: &Pod) -> bool {
-    phase(pod) == Some("Running")
-        && pod.metadata.deletion_timestamp.is_none()
-        && ready_condition(pod).is_some_and(|ready| ready.status == "True")
-}
-
-/// Returns `true` if the Pod ends when its containers have succeeded.
-pub(crate) fn runs_to_completion(pod: &Pod) -> bool {
-    let policy = pod
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.restart_policy.as_deref());
-    policy.is_some_and(|policy| policy != "Always")
-}
-
-/// Returns the node to which the Pod is bound.
-pub(crate) fn node_of(pod: &Pod) -> Option<&str> {
-    pod.spec.as_ref()?.node_name.as_deref()
 }
 
 /// Identifies the current run of each of some Pods, compactly enough for the status. A run is one
@@ -143,7 +117,7 @@ pub(crate) fn may_be_between_crashes(pod: &Pod, soak: SignedDuration, now: Times
 /// container that has exited at once, because its database was still starting, needs only seconds.
 /// The end of a container in a reboot is no crash.
 pub(super) fn may_crash_again(pod: &Pod, host: Option<&Node>, now: Timestamp) -> bool {
-    let host_ready_since = host.and_then(readiness_since);
+    let host_ready_since = host.and_then(Node::readiness_since);
     let has_crashed = |container: &&ContainerStatus| {
         let ended = container
             .last_state
@@ -178,7 +152,7 @@ pub(super) fn is_steady(pod: &Pod, now: Timestamp) -> bool {
         .flat_map(|spec| &spec.containers)
         .any(|container| container.readiness_probe.is_none());
     let is_unproven = lacks_probe && has_readiness_changed_within(pod, SETTLE_TIME, now);
-    is_available(pod) && !is_unproven && !may_be_between_crashes(pod, SETTLE_TIME, now)
+    pod.is_available() && !is_unproven && !may_be_between_crashes(pod, SETTLE_TIME, now)
 }
 
 fn has_readiness_changed_within(pod: &Pod, time: SignedDuration, now: Timestamp) -> bool {
@@ -188,11 +162,12 @@ fn has_readiness_changed_within(pod: &Pod, time: SignedDuration, now: Timestamp)
 /// Returns `true` if the Pod has ended, or will never be Ready again because a part of its work is
 /// done. The steps of a CI or workflow Pod are containers that exit one after the other.
 pub(super) fn is_finishing(pod: &Pod) -> bool {
-    let has_succeeded_partly = app_containers(pod)
+    let has_succeeded_partly = pod
+        .app_statuses()
         .filter_map(|container| container.state.as_ref()?.terminated.as_ref())
         .any(|ended| ended.exit_code == 0);
-    matches!(phase(pod), Some("Succeeded" | "Failed"))
-        || (runs_to_completion(pod) && has_succeeded_partly)
+    matches!(pod.phase(), Some("Succeeded" | "Failed"))
+        || (pod.runs_to_completion() && has_succeeded_partly)
 }
 
 /// Returns how long the previous run of a container lasted, if the kubelet still knows.
@@ -200,12 +175,6 @@ fn previous_run(container: &ContainerStatus) -> Option<SignedDuration> {
     let run = container.last_state.as_ref()?.terminated.as_ref()?;
     let (start, end) = (run.started_at.as_ref()?, run.finished_at.as_ref()?);
     Some(end.0.duration_since(start.0))
-}
-
-pub(super) fn app_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    pod.status
-        .iter()
-        .flat_map(|status| status.container_statuses.iter().flatten())
 }
 
 /// Returns the containers that run as long as the Pod does: its app containers and its sidecars,
@@ -220,11 +189,9 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
                     && container.restart_policy.as_deref() == Some("Always")
             })
     };
-    pod.status
-        .iter()
-        .flat_map(|status| status.init_container_statuses.iter().flatten())
+    pod.init_statuses()
         .filter(is_sidecar)
-        .chain(app_containers(pod))
+        .chain(pod.app_statuses())
 }
 
 pub(super) fn restarts(pod: &Pod) -> i64 {
@@ -293,7 +260,7 @@ mod tests {
             let conditions = json!([{"type": "Ready", "status": "True"}]);
             let pod = json!({"metadata": metadata,
                 "status": {"phase": phase, "conditions": conditions}});
-            assert_eq!(is_available(&parse(&pod)), expected, "{pod}");
+            assert_eq!(parse::<Pod>(&pod).is_available(), expected, "{pod}");
         }
     }
 }

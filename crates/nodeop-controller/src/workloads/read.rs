@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, PodTemplateSpec};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -12,15 +13,13 @@ use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
 use super::counts::{Baseline, Location, MissingReplicas, PodCounts, WorkloadCounts, least};
-use super::pods::{
-    Runs, is_available, is_finishing, may_be_between_crashes, may_crash_again, node_of,
-};
+use super::pods::{Runs, is_finishing, may_be_between_crashes, may_crash_again};
 use super::record::RecordedWorkloads;
 use super::workload::{ReadyCounts, Workload};
 use crate::annotations::repair::needs_repair;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::observed::{name, readiness};
+use crate::state::observed::name;
 use crate::state::placement;
 
 /// Maximum number of workloads that are counted on one node. This is more than fit into a workload
@@ -87,7 +86,7 @@ pub(crate) async fn ready_on_node(
         let fits = counts.len() < MAX_PER_NODE || counts.contains_key(&workload);
         let is_unstable =
             may_be_between_crashes(pod, soak, now) || may_crash_again(pod, Some(node), now);
-        if fits && is_available(pod) && !is_unstable {
+        if fits && pod.is_available() && !is_unstable {
             *counts.entry(workload).or_default() += 1;
         }
     };
@@ -110,7 +109,7 @@ pub(crate) async fn ready_in_cluster(
             let Some(count) = counts.get_mut(&workload) else {
                 return;
             };
-            if is_available(pod) {
+            if pod.is_available() {
                 *count += 1;
             }
         };
@@ -237,7 +236,7 @@ async fn count_each(
         let count = |workload: Workload, pod: &Pod| {
             if let Some(workload) = workloads.get_mut(&workload) {
                 let location = locate(pass, node, pod);
-                if location == Location::ThisNode && is_available(pod) {
+                if location == Location::ThisNode && pod.is_available() {
                     current_runs.add(pod);
                 }
                 workload.pods.add(pod, location, baseline);
@@ -253,9 +252,9 @@ fn locate(pass: &ReconcileContext<'_>, node: &str, pod: &Pod) -> Location {
     let works = |host: &str| {
         pass.nodes
             .get(host)
-            .is_some_and(|host| readiness(host).is_ok() && !needs_repair(&pass.node_op.spec, host))
+            .is_some_and(|host| host.is_ready() && !needs_repair(&pass.node_op.spec, host))
     };
-    match node_of(pod) {
+    match pod.node_name() {
         None => Location::NoNode,
         Some(host) if host == node => Location::ThisNode,
         Some(host) if pass.is_upgraded(host) => Location::UpgradedNode(host.to_owned()),

@@ -20,6 +20,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::PodExt as _;
 use futures::{TryStreamExt as _, future};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Event, Node, Pod};
@@ -30,7 +31,7 @@ use operator_runtime::api::Result;
 use operator_runtime::text::one_line;
 
 use super::counts::least;
-use super::pods::{is_available, is_finishing, is_steady, may_crash_again, node_of};
+use super::pods::{is_finishing, is_steady, may_crash_again};
 use super::read::{Desired, Scope, desired, is_ignored, visit_all_pods};
 use super::record::{RecordedWorkloads, raise};
 use super::unready::Cause;
@@ -73,7 +74,7 @@ struct Replicas {
 
 impl Replicas {
     fn add(&mut self, pod: &Pod, host: Option<&Node>, was_unready: bool, now: Timestamp) {
-        if is_finishing(pod) && pod.metadata.deletion_timestamp.is_none() {
+        if is_finishing(pod) && !pod.is_terminating() {
             return;
         }
         let age = pod
@@ -83,10 +84,10 @@ impl Replicas {
         self.newest = least(self.newest, age);
         if is_steady(pod, now) && !may_crash_again(pod, host, now) {
             self.ready += 1;
-        } else if was_unready && !is_available(pod) {
+        } else if was_unready && !pod.is_available() {
             self.already_unready += 1;
-        } else if pod.metadata.deletion_timestamp.is_none() && is_new(age) {
-            self.is_starting |= !is_available(pod) && Cause::from_pod(pod).is_normal_start();
+        } else if !pod.is_terminating() && is_new(age) {
+            self.is_starting |= !pod.is_available() && Cause::from_pod(pod).is_normal_start();
         }
     }
 
@@ -367,7 +368,7 @@ async fn count(
     for namespace in &namespaces {
         let add = |workload: Workload, pod: &Pod| {
             if let Some(replicas) = counted.get_mut(&workload) {
-                let host = node_of(pod).and_then(|host| nodes.get(host));
+                let host = pod.node_name().and_then(|host| nodes.get(host));
                 replicas.add(pod, host.map(AsRef::as_ref), all.was_unready(pod), now);
             }
         };

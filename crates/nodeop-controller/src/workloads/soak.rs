@@ -1,6 +1,7 @@
 //! The `Soaking` step: the node is uncordoned, its workloads come back, and the node and its Pods
 //! then stay Ready. The rules for the workloads are in `after_reboot`.
 
+use api_types::NodeExt as _;
 use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, Soak, WorkloadWait};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -18,7 +19,7 @@ use super::{log, read, shortfall};
 use crate::annotations::claims::{self, cordoned_by};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, set_warning};
-use crate::state::observed::{name, readiness, readiness_since};
+use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 use crate::state::text::first_few;
 use crate::state::timeouts::{Timer, min_ready, restart_soak};
@@ -49,7 +50,7 @@ pub(crate) async fn soaking(
         entry.internal.workloads = None;
     }
     restart_after_outage(pass, node, entry);
-    if readiness(node).is_ok()
+    if node.is_ready()
         && let Some(verdict) = check_workloads(pass, node, entry).await?
     {
         return Ok(verdict);
@@ -68,9 +69,9 @@ fn continue_soak(
 ) -> StepOutcome {
     let soak = entry.internal.soak.get_or_insert_with(|| Soak {
         since: Time(now),
-        ready_transition_time: readiness_since(node).map(Time),
+        ready_transition_time: node.readiness_since().map(Time),
     });
-    if let Err(cause) = readiness(node) {
+    if let Err(cause) = node.readiness() {
         let message = format!("The command succeeded, but the node is no longer Ready: {cause}.");
         return StepOutcome::wait(WaitReason::NodeNotReady, message);
     }
@@ -87,10 +88,10 @@ fn continue_soak(
 
 /// Starts the soak again if the node has not been Ready all along.
 fn restart_after_outage(pass: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus) {
-    let has_recovered = readiness(node).is_ok()
-        && !matches!(entry.reason, None | Some(NodeReason::WorkloadsNotReady));
+    let has_recovered =
+        node.is_ready() && !matches!(entry.reason, None | Some(NodeReason::WorkloadsNotReady));
     // The node's clock may be wrong, so its time is only compared with its own earlier value.
-    let transition = readiness_since(node).map(Time);
+    let transition = node.readiness_since().map(Time);
     let ended = entry
         .internal
         .soak

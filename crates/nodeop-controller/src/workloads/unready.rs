@@ -2,12 +2,10 @@
 
 use std::fmt;
 
+use api_types::PodExt as _;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::text::one_line;
-
-use super::pods::{app_containers, is_available, node_of};
-use crate::state::observed::phase;
 
 /// Maximum size of a container's reason, and of the scheduler's message, in bytes.
 const MAX_REASON_BYTES: usize = 40;
@@ -38,7 +36,7 @@ pub(super) enum Cause {
 impl Cause {
     pub(super) fn from_pod(pod: &Pod) -> Self {
         let status = pod.status.as_ref();
-        if node_of(pod).is_none() {
+        if pod.node_name().is_none() {
             let said = status
                 .iter()
                 .flat_map(|status| status.conditions.iter().flatten())
@@ -49,10 +47,10 @@ impl Cause {
             let (first, _) = said.split_once(". ").unwrap_or((said, ""));
             return Self::Unscheduled(one_line(first.trim_end_matches('.'), MAX_SCHEDULER_BYTES));
         }
-        match all_containers(pod).find_map(Self::from_container) {
+        match pod.statuses().find_map(Self::from_container) {
             Some(cause) => cause,
-            None if is_available(pod) => Self::JustStarted,
-            None if phase(pod) == Some("Running") => Self::Running,
+            None if pod.is_available() => Self::JustStarted,
+            None if pod.phase() == Some("Running") => Self::Running,
             None => Self::Preparing("Pending".to_owned()),
         }
     }
@@ -90,13 +88,6 @@ impl Cause {
     }
 }
 
-fn all_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    pod.status
-        .iter()
-        .flat_map(|status| status.init_container_statuses.iter().flatten())
-        .chain(app_containers(pod))
-}
-
 /// A Pod that a workload is waiting for.
 #[derive(Clone, Debug)]
 pub(super) struct UnreadyPod {
@@ -110,8 +101,9 @@ pub(super) struct UnreadyPod {
 
 impl UnreadyPod {
     pub(super) fn from_pod(pod: &Pod) -> Self {
-        let container = if all_containers(pod).count() > 1 {
-            all_containers(pod).find(|container| Cause::from_container(container).is_some())
+        let container = if pod.statuses().count() > 1 {
+            pod.statuses()
+                .find(|container| Cause::from_container(container).is_some())
         } else {
             None
         };
@@ -119,7 +111,7 @@ impl UnreadyPod {
             container: container.map(|container| one_line(&container.name, MAX_NAME_BYTES)),
             namespace: pod.namespace().unwrap_or_default(),
             name: pod.name_any(),
-            node: node_of(pod).map(str::to_owned),
+            node: pod.node_name().map(str::to_owned),
             cause: Cause::from_pod(pod),
         }
     }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use api_types::PodExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use operator_runtime::names::is_object_name;
 use serde::{Deserialize, Serialize};
 
-use super::pods::runs_to_completion;
 use crate::state::observed::controller;
 
 /// The namespace in which k3s, k0s and other distributions run their addons.
@@ -41,7 +41,7 @@ impl Workload {
     /// Returns the workload of a Pod that is meant to keep running, or `None` if the Pod runs to
     /// completion.
     pub(crate) fn for_long_running_pod(pod: &Pod) -> Option<Self> {
-        if runs_to_completion(pod) {
+        if pod.runs_to_completion() {
             None
         } else {
             Self::for_pod(pod)

@@ -40,11 +40,7 @@ pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
         if entry.phase != NodePhase::Completed {
             include_nodes.push(node);
         } else if !entry.is_inherited() {
-            // Exclude by UID, so that a Node that registers again under this name counts as new.
-            exclude_nodes.push(match entry.internal.node_uid {
-                Some(uid) if upgrade.spec.rollout.include_new_nodes => uid,
-                _ => node,
-            });
+            exclude_nodes.push(upgrade.spec.rollout.exclusion(&node, &entry));
         }
     }
     let accepted = status.accepted.unwrap_or_default();

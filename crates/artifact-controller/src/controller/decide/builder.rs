@@ -3,6 +3,7 @@
 use std::str::FromStr as _;
 
 use api_types::ImageReference;
+use api_types::PodExt as _;
 use api_types::osartifact::{
     ArtifactFile, ArtifactPhase, BuildReason, BuildWarning, WarningReason,
 };
@@ -47,7 +48,7 @@ pub(super) fn decide<'a>(
         None if was_seen => count_interruption(decision, name),
         None => create_pod(decision, observed, settings, plan, name),
         // The controller has deleted this Pod to replace it, which is not an interruption.
-        Some(pod) if !was_seen && pod.metadata.deletion_timestamp.is_some() => {
+        Some(pod) if !was_seen && pod.is_terminating() => {
             let wait = Wait::for_deletion("Pod", &pod.metadata, observed, settings);
             report_wait(decision, settings, ArtifactPhase::Pending, &wait);
         }

@@ -1,6 +1,7 @@
 //! Runs the exporters of a finished build, each once. The status announces each run before its Job
 //! is created, and keeps its result, because the Job may expire.
 
+use api_types::PodExt as _;
 use api_types::names::ANNOTATION_EXPORT_HASH;
 use api_types::osartifact::{ArtifactPhase, BuildReason, ExporterPhase, ExporterStatus};
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
@@ -115,7 +116,7 @@ fn advance<'a>(
         Some(JobResult::Failed { reason }) => {
             let latest = observed
                 .pods_of(job)
-                .filter(|pod| pod_status::phase(pod) == Some("Failed"))
+                .filter(|pod| pod.phase() == Some("Failed"))
                 .max_by_key(|pod| pod.creation_timestamp());
             Progress::Failed(latest.map_or_else(
                 || format!("The Job {} failed ({reason}).", job.name_any()),
@@ -161,7 +162,7 @@ fn held_by_sidecar(
     let is_complete = usize::try_from(missing).unwrap_or(0) <= held.len();
     let has_others = observed
         .pods_of(job)
-        .filter(|pod| !pod_status::is_terminal(pod))
+        .filter(|pod| !pod.is_terminal())
         .count()
         > held.len();
     if has_others {
@@ -176,10 +177,7 @@ fn held_by_sidecar(
 
 /// Returns the state of an unfinished Job: that of its Pods, or why it has none.
 fn follow_pods(observed: &Observed<'_>, settings: &Settings, job: &Job) -> Progress {
-    let Some(pod) = observed
-        .pods_of(job)
-        .find(|pod| !pod_status::is_terminal(pod))
-    else {
+    let Some(pod) = observed.pods_of(job).find(|pod| !pod.is_terminal()) else {
         let Some(problem) = latest_problem(observed.events_of(job)) else {
             return Progress::Starting;
         };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::PodExt as _;
 use api_types::names::{ANNOTATION_RETRY, DOWNLOAD_POD};
 use api_types::osartifact::{BuildReason, OSArtifact};
 use k8s_openapi::api::batch::v1::Job;
@@ -131,7 +132,7 @@ impl Observed<'_> {
     /// Returns the time since which an unfinished Pod has had no running container, or `None` if
     /// the Pod may still be starting normally.
     pub(crate) fn stalled_since(&self, pod: &Pod) -> Option<Timestamp> {
-        if pod_status::is_terminal(pod) {
+        if pod.is_terminal() {
             return None;
         }
         let since = pod_status::idle_since(pod)?;
@@ -143,7 +144,7 @@ impl Observed<'_> {
         let mut stalled = Vec::new();
         let mut pods: Vec<&Pod> = self.builder_pods().collect();
         for job in self.jobs.iter().filter(|job| job_result(job).is_none()) {
-            if self.pods_of(job).all(pod_status::is_terminal) {
+            if self.pods_of(job).all(Pod::is_terminal) {
                 stalled.push(&job.metadata);
             }
             pods.extend(self.pods_of(job));

@@ -1,5 +1,6 @@
 //! Reads from a Pod's status how far it is, what blocks it, and why it has failed. Pure.
 
+use api_types::PodExt as _;
 use api_types::osartifact::StepStatus;
 use k8s_openapi::api::core::v1::{
     Container, ContainerStateTerminated, ContainerStatus, Pod, PodCondition,
@@ -30,25 +31,17 @@ pub(crate) struct HeldBySidecar<'a> {
     pub(crate) has_succeeded: bool,
 }
 
-pub(crate) fn phase(pod: &Pod) -> Option<&str> {
-    pod.status.as_ref()?.phase.as_deref()
-}
-
-/// Returns `true` if none of the Pod's containers will run again.
-pub(crate) fn is_terminal(pod: &Pod) -> bool {
-    matches!(phase(pod), Some("Succeeded" | "Failed"))
-}
-
 /// Returns `true` if a container of the Pod is running or has run.
 pub(crate) fn has_started(pod: &Pod) -> bool {
-    statuses(pod).any(|status| is_running(status) || terminated(status).is_some())
+    pod.statuses()
+        .any(|status| is_running(status) || terminated(status).is_some())
 }
 
 /// Returns `true` if the Pod or its main container has failed. The phase alone is not enough,
 /// because an injected sidecar keeps the Pod in phase Running.
 pub(crate) fn has_failed(pod: &Pod, main_container: &str) -> bool {
     let exit = status_of(pod, main_container).and_then(terminated);
-    phase(pod) == Some("Failed") || exit.is_some_and(|exit| exit.exit_code != 0)
+    pod.phase() == Some("Failed") || exit.is_some_and(|exit| exit.exit_code != 0)
 }
 
 /// Returns the termination message of a container that has succeeded.
@@ -96,10 +89,10 @@ pub(crate) fn interruption(pod: &Pod, now: Timestamp) -> Option<String> {
         let cause = with_reason(disruption.message.as_deref(), reason);
         return Some(format!("The Pod {name} was evicted: {cause}."));
     }
-    if pod.metadata.deletion_timestamp.is_some() {
+    if pod.is_terminating() {
         return Some(format!("The Pod {name} was deleted."));
     }
-    if phase(pod) == Some("Failed") && statuses(pod).next().is_none() {
+    if pod.phase() == Some("Failed") && pod.statuses().next().is_none() {
         return Some(format!(
             "The node rejected the Pod {name}. {}",
             failure(pod)
@@ -113,8 +106,8 @@ pub(crate) fn interruption(pod: &Pod, now: Timestamp) -> Option<String> {
     let has_lost_sandbox = since
         .is_some_and(|since| now.duration_since(since.0) >= MAX_WITHOUT_SANDBOX)
         && has_started(pod)
-        && !is_terminal(pod);
-    (has_lost_sandbox || statuses(pod).any(is_lost))
+        && !pod.is_terminal();
+    (has_lost_sandbox || pod.statuses().any(is_lost))
         .then(|| format!("The node of the Pod {name} was restarted."))
 }
 
@@ -151,7 +144,7 @@ pub(crate) fn blocker(pod: &Pod) -> Option<String> {
             pod.name_any()
         ));
     }
-    statuses(pod).find_map(|status| {
+    pod.statuses().find_map(|status| {
         let waiting = status.state.as_ref()?.waiting.as_ref()?;
         let reason = waiting.reason.as_deref()?;
         if STARTING.contains(&reason) {
@@ -184,10 +177,10 @@ pub(crate) fn idle_since(pod: &Pod) -> Option<Timestamp> {
         .into_iter()
         .filter_map(|name| status_of(pod, name))
         .any(is_running);
-    if is_working && pod.metadata.deletion_timestamp.is_none() {
+    if is_working && !pod.is_terminating() {
         return None;
     }
-    let exits = statuses(pod).filter_map(|status| {
+    let exits = pod.statuses().filter_map(|status| {
         status
             .last_state
             .iter()
@@ -211,7 +204,7 @@ pub(crate) fn held_by_sidecar<'a>(pod: &'a Pod, own: &[Container]) -> Option<Hel
         .collect::<Option<_>>()?;
     let has_succeeded = exits.iter().all(|exit| exit.exit_code == 0);
     let restart_policy = pod.spec.as_ref()?.restart_policy.as_deref();
-    if is_terminal(pod) || !has_succeeded && restart_policy != Some("Never") {
+    if pod.is_terminal() || !has_succeeded && restart_policy != Some("Never") {
         return None;
     }
     let last_exit = exits
@@ -219,14 +212,7 @@ pub(crate) fn held_by_sidecar<'a>(pod: &'a Pod, own: &[Container]) -> Option<Hel
         .filter_map(|exit| exit.finished_at.as_ref())
         .max()?;
     Some(HeldBySidecar {
-        sidecar: &pod
-            .status
-            .as_ref()?
-            .container_statuses
-            .iter()
-            .flatten()
-            .find(|status| is_running(status))?
-            .name,
+        sidecar: &pod.app_statuses().find(|status| is_running(status))?.name,
         since: last_exit.0,
         has_succeeded,
     })
@@ -264,7 +250,7 @@ fn failed_container(pod: &Pod) -> Option<(&str, &ContainerStateTerminated)> {
     step_names(pod)
         .into_iter()
         .filter_map(|name| status_of(pod, name))
-        .chain(statuses(pod))
+        .chain(pod.statuses())
         .find_map(|status| {
             let exit = terminated(status).filter(|exit| exit.exit_code != 0)?;
             Some((&*status.name, exit))
@@ -286,19 +272,8 @@ fn step_names(pod: &Pod) -> Vec<&str> {
         .collect()
 }
 
-/// Returns the statuses of the init containers, then of the main containers.
-fn statuses(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    pod.status.iter().flat_map(|status| {
-        status
-            .init_container_statuses
-            .iter()
-            .flatten()
-            .chain(status.container_statuses.iter().flatten())
-    })
-}
-
 fn status_of<'a>(pod: &'a Pod, container: &str) -> Option<&'a ContainerStatus> {
-    statuses(pod).find(|status| status.name == container)
+    pod.statuses().find(|status| status.name == container)
 }
 
 fn terminated(status: &ContainerStatus) -> Option<&ContainerStateTerminated> {
@@ -311,10 +286,6 @@ fn is_running(status: &ContainerStatus) -> bool {
 }
 
 fn condition<'a>(pod: &'a Pod, type_: &str, status: &str) -> Option<&'a PodCondition> {
-    pod.status
-        .as_ref()?
-        .conditions
-        .iter()
-        .flatten()
-        .find(|condition| condition.type_ == type_ && condition.status == status)
+    pod.condition(type_)
+        .filter(|condition| condition.status == status)
 }

@@ -1,5 +1,6 @@
 //! Which commands take a node down, and when and where `run --reboot` may reboot. Pure.
 
+use api_types::NodeExt as _;
 use api_types::conditions::{Reason, types};
 use api_types::names::ANNOTATION_PENDING_VERIFICATION;
 use api_types::next_boot::NextBoot;
@@ -8,7 +9,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::conditions;
 
-use crate::state::inventory::{is_cordoned, other_boot_state};
+use crate::state::inventory::other_boot_state;
 use crate::state::operation::Operation;
 
 /// Commands that run the command in their arguments.
@@ -171,7 +172,7 @@ pub(super) fn risk(node: &Node) -> Option<String> {
         "recovery" => "runs its recovery system",
         // After a rollback, a node is in service and keeps booting its passive system. One that
         // was only booted into it from the console still has the cordon of its failure.
-        "passive" if is_cordoned(node) => "is cordoned, runs its passive system",
+        "passive" if node.is_cordoned() => "is cordoned, runs its passive system",
         _ => return None,
     };
     Some(format!(

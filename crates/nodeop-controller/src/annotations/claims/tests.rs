@@ -117,7 +117,7 @@ fn release_returns_remaining_cordon() {
         assert_eq!(release.cordon, remaining, "{before:?} {cordon:?}");
         let node = patched(&node, &release.patch.unwrap());
         assert_eq!(cordoned_by(&node), after.map(owner));
-        assert_eq!(is_cordoned(&node), remaining.is_some());
+        assert_eq!(node.is_cordoned(), remaining.is_some());
     }
 }
 

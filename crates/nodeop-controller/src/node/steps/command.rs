@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api_types::agent::{OTHER_BOOT, watchdog_seconds};
 use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, VALUE_TRUE};
 use api_types::nodeop::{NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
+use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
@@ -25,8 +26,8 @@ use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, role, set_warning};
 use crate::state::explanation::Explanation;
 use crate::state::observed::{
-    DEADLINE_IN_THE_PAST, JobResult, Progress, annotation, boot_id, describe_failure, is_ended,
-    job_result, progress, readiness, result, running_sidecar, state,
+    DEADLINE_IN_THE_PAST, JobResult, Progress, annotation, describe_failure, is_ended, job_result,
+    progress, result, running_sidecar, state,
 };
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::timeouts::{JOB_CREATION_SECONDS, TERMINATION_SECONDS};
@@ -94,7 +95,7 @@ async fn create_job(
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let node_op = pass.node_op;
-    let boot = boot_id(node);
+    let boot = node.boot_id();
     let job = objects::job(
         node_op,
         &node.name_any(),
@@ -262,9 +263,7 @@ fn has_only_failed_in_init(job: &Job, pods: &[Arc<Pod>]) -> bool {
     let failed_in_init = |pod: &Arc<Pod>| {
         state(pod, CONTAINER_NAME).is_some_and(|command| command.waiting.is_some())
             && pod
-                .status
-                .iter()
-                .flat_map(|status| status.init_container_statuses.iter().flatten())
+                .init_statuses()
                 .filter_map(|init| init.state.as_ref()?.terminated.as_ref())
                 .any(|exit| exit.exit_code != 0)
     };
@@ -308,7 +307,7 @@ async fn unfinished(
     pod: Option<&Arc<Pod>>,
 ) -> Result<StepOutcome> {
     let wait = |reason, message: String| Ok(StepOutcome::wait(reason, message));
-    if let Err(cause) = readiness(node) {
+    if let Err(cause) = node.readiness() {
         let message = format!("The node is not Ready, and the command may still run: {cause}.");
         return wait(WaitReason::NodeNotReady, message);
     }

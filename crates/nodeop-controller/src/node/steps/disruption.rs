@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus};
 use k8s_openapi::api::core::v1::Node;
@@ -23,7 +24,6 @@ use crate::observe::capacity::other_nodes_not_ready;
 use crate::observe::owning_upgrade::Hold;
 use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::state::entry::{StepOutcome, role, set_warning};
-use crate::state::observed::{is_cordoned, is_protected, readiness};
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::{stall, timeouts};
 use crate::workloads::before_command::DrainState;
@@ -128,9 +128,9 @@ fn only_awaits_replacements(pass: &ReconcileContext<'_>, node: &Node, entry: &No
             .as_ref()
             .is_some_and(|wait| wait.drained)
         && pass.earlier_node.is_none()
-        && is_cordoned(node)
-        && !is_protected(node)
-        && readiness(node).is_ok()
+        && node.is_cordoned()
+        && !node.is_protected()
+        && node.is_ready()
 }
 
 /// Releases the node and resets its timers, so that its next drain has the full timeouts. `first`
@@ -442,12 +442,12 @@ pub(super) async fn restore_cordon(
     entry: &NodeStatus,
 ) -> Result<()> {
     let needs_cordon = entry.step.is_some_and(NodeStep::is_irreversible);
-    if !needs_cordon || !pass.node_op.spec.cordons() || is_cordoned(cached) {
+    if !needs_cordon || !pass.node_op.spec.cordons() || cached.is_cordoned() {
         return Ok(());
     }
     if let Some(node) = claims::read_node(pass.context, &cached.name_any()).await?
         && claimed_by(&node).as_ref() == Some(&pass.owner)
-        && !is_cordoned(&node)
+        && !node.is_cordoned()
     {
         claims::claim(
             pass.context,

@@ -1,5 +1,6 @@
 //! What the steps do and say about a node that has failed in an upgrade.
 
+use api_types::NodeExt as _;
 use api_types::agent::UpgradeCode;
 use api_types::nodeop::{NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
@@ -10,7 +11,6 @@ use crate::annotations::{claims, verification};
 use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
-use crate::state::observed::is_cordoned;
 use crate::state::reason::WaitReason;
 use crate::state::text::sentences;
 
@@ -46,7 +46,7 @@ pub(super) async fn skip_if_uncordoned(
             entry.step,
             Some(NodeStep::Preflight | NodeStep::Waiting | NodeStep::Draining)
         );
-    if !pass.node_op.purpose().is_rollback() || !is_unclaimed || is_cordoned(cached) {
+    if !pass.node_op.purpose().is_rollback() || !is_unclaimed || cached.is_cordoned() {
         return Ok(None);
     }
     let name = cached.name_any();
@@ -59,7 +59,7 @@ pub(super) async fn skip_if_uncordoned(
     }
     // The cache may not show the cordon yet.
     let live = claims::read_node(pass.context, &name).await?;
-    if live.is_none_or(|live| is_cordoned(&live)) {
+    if live.is_none_or(|live| live.is_cordoned()) {
         return Ok(None);
     }
     entry.report = Some(UpgradeCode::NotRolledBack.to_string());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::NodeExt as _;
 use api_types::Purpose;
 use api_types::nodeop::{
     CordonOwner, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
@@ -19,11 +20,8 @@ use crate::cleanup;
 use crate::node::recheck;
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::entry::{
-    MAX_MESSAGE_BYTES, StepOutcome, failure, is_in_progress, set_warning, warning,
-};
+use crate::state::entry::{MAX_MESSAGE_BYTES, StepOutcome, failure, set_warning, warning};
 use crate::state::explanation::Explanation;
-use crate::state::observed::{is_cordoned, is_schedulable, readiness};
 use crate::state::placement::has_substitute;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::sentences;
@@ -76,7 +74,7 @@ pub(super) async fn finish(
         let cordon = match cordon_after_failure(spec, entry.step, state, (*reason).into(), capacity)
         {
             // The next attempt of the upgrade deletes its rollback, and would lose that cordon.
-            Cordon::TakeOver if is_automatic_rollback && node.is_some_and(is_cordoned) => {
+            Cordon::TakeOver if is_automatic_rollback && node.is_some_and(Node::is_cordoned) => {
                 Cordon::Keep
             }
             Cordon::TakeOver if may_be_uncordoned => Cordon::Restore,
@@ -104,7 +102,7 @@ pub(super) async fn finish(
     let was_cordoned = spec.cordons() && entry.internal.claim_time.is_some() && node.is_some();
     // A node that has never had a slot has no claim. It needs a release only if it has the cordon
     // of an earlier operation.
-    if spec.disrupts() && (is_in_progress(entry) || node.is_some_and(is_cordoned)) {
+    if spec.disrupts() && (entry.is_in_progress() || node.is_some_and(Node::is_cordoned)) {
         let ending = ending(spec, entry, &outcome);
         let release = claim::release(pass.context, name, &pass.owner, cordon, ending);
         entry.cordon = match release.await {
@@ -148,7 +146,10 @@ pub(crate) async fn uncordon_last_nodes(
     pass: &ReconcileContext<'_>,
     entries: &mut BTreeMap<String, NodeStatus>,
 ) -> Result<()> {
-    let was_in_progress = |name: &str| pass.recorded_entry(name).is_some_and(is_in_progress);
+    let was_in_progress = |name: &str| {
+        pass.recorded_entry(name)
+            .is_some_and(NodeStatus::is_in_progress)
+    };
     if !entries
         .iter()
         .any(|(name, entry)| entry.phase == NodePhase::Failed && was_in_progress(name))
@@ -156,21 +157,15 @@ pub(crate) async fn uncordon_last_nodes(
         return Ok(());
     }
     let is_available = |node: &Node| match entries.get_key_value(&node.name_any()) {
-        Some((_, entry)) if is_in_progress(entry) => true,
-        Some((name, entry)) if was_in_progress(name) => {
-            entry.cordon.is_none() && readiness(node).is_ok()
-        }
-        _ => is_schedulable(node),
+        Some((_, entry)) if entry.is_in_progress() => true,
+        Some((name, entry)) if was_in_progress(name) => entry.cordon.is_none() && node.is_ready(),
+        _ => node.is_schedulable(),
     };
     let needed: Vec<String> = entries
         .iter()
         .filter(|(_, entry)| entry.cordon == Some(CordonOwner::Operation))
         .map(|(name, _)| name.clone())
-        .filter(|name| {
-            pass.nodes
-                .get(name)
-                .is_some_and(|node| readiness(node).is_ok())
-        })
+        .filter(|name| pass.nodes.get(name).is_some_and(|node| node.is_ready()))
         .filter(|name| !has_substitute(&pass.nodes, name, is_available))
         .collect();
     for (name, entry) in entries.iter_mut().filter(|(name, _)| needed.contains(name)) {
@@ -332,7 +327,7 @@ fn ending(spec: &NodeOpSpec, entry: &NodeStatus, outcome: &StepOutcome) -> Endin
 
 /// Returns the state of a node that has failed in this step.
 fn state_after(step: Option<NodeStep>, node: Option<&Node>) -> NodeState {
-    let is_ready = node.is_some_and(|node| readiness(node).is_ok());
+    let is_ready = node.is_some_and(|node| node.is_ready());
     match step {
         None | Some(NodeStep::Preflight | NodeStep::Waiting) => NodeState::NotStarted,
         Some(NodeStep::Draining | NodeStep::Starting) => NodeState::Unchanged,
@@ -351,7 +346,7 @@ fn capacity(pass: &ReconcileContext<'_>, name: &str, state: NodeState) -> Capaci
     // cordon of an earlier failure.
     let is_available = |other: &Node| {
         if state.is_changed() {
-            is_schedulable(other)
+            other.is_schedulable()
         } else {
             takes_pods(other, pass.now)
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::names::CONTAINER_NAME;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
@@ -15,7 +16,7 @@ use crate::observe::admission::explain_rejection;
 use crate::observe::pod_events::PodEvents;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
-use crate::state::observed::{Progress, failure, progress, readiness, result, state};
+use crate::state::observed::{Progress, failure, progress, result, state};
 use crate::state::reason::WaitReason;
 
 /// Age at which the status explains why a Pod has not started. A Pod that the kubelet has given up
@@ -111,7 +112,7 @@ pub(super) async fn not_started(
         };
         return Ok(StepOutcome::wait(WaitReason::ImagePullFailed, message));
     }
-    if let Err(cause) = readiness(node) {
+    if let Err(cause) = node.readiness() {
         return Ok(node_not_ready(&cause));
     }
     if age(pass, pod) < MIN_AGE {

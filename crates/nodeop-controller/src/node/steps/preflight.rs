@@ -2,6 +2,7 @@
 
 use api_types::agent::{OverridableCheck, UpgradeCode};
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, Recheck, ResolvedImage};
+use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -18,8 +19,7 @@ use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, has_preflight, set_warning};
 use crate::state::image::{self, Observation, Pull, Request, Verdict};
 use crate::state::observed::{
-    Progress, annotation, architecture, describe_failure, failed_result, is_control_plane, is_lost,
-    progress, pull, readiness,
+    Progress, annotation, describe_failure, failed_result, is_lost, progress, pull,
 };
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::timeouts::restart_preflight;
@@ -77,7 +77,7 @@ pub(super) async fn preflight(
     }
     if is_lost(&pod) {
         return match recorded_pull_error(entry) {
-            Some(outcome) if pod.metadata.deletion_timestamp.is_some() => Ok(outcome),
+            Some(outcome) if pod.is_terminating() => Ok(outcome),
             _ => pods::replace_pod(pass, &pod).await,
         };
     }
@@ -127,7 +127,7 @@ fn judge_image(
         name,
         request: &request,
         pull: pull(pod),
-        architecture: architecture(node),
+        architecture: node.architecture(),
         waits_for_registry: waits_for_registry(pass, &node.name_any(), pod),
         needs_digest: pass.node_op.spec.advanced.preflight_needs_image_digest,
     };
@@ -169,7 +169,7 @@ fn unavailable(pass: &ReconcileContext<'_>, node: &Node) -> Option<StepOutcome> 
         let message = format!("Waiting for NodeOp {other}, which works on the node.");
         return Some(StepOutcome::wait(WaitReason::NodeClaimed, message));
     }
-    Some(pods::node_not_ready(&readiness(node).err()?))
+    Some(pods::node_not_ready(&node.readiness().err()?))
 }
 
 async fn build_pod(pass: &ReconcileContext<'_>, node: &str) -> Result<Pod> {
@@ -187,7 +187,7 @@ async fn build_pod(pass: &ReconcileContext<'_>, node: &str) -> Result<Pod> {
 /// before the control plane was upgraded.
 fn is_ahead_of_control_plane(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> bool {
     pass.is_control_plane_pending
-        && !is_control_plane(node)
+        && !node.is_control_plane()
         && failed_result(pod).and_then(|result| result.code())
             == Some(OverridableCheck::KubernetesSkew)
 }

@@ -2,6 +2,7 @@
 
 use api_types::agent::{RebootCode, StepResult};
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep};
+use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -16,7 +17,7 @@ use crate::node::preconditions::{self, Check, NodeAction, Unmet, has_rebooted};
 use crate::objects::{RebootDeadline, reboot_pod, reboot_pod_name};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, set_warning, warning};
-use crate::state::observed::{Progress, is_lost, phase, progress, readiness, system_uuid};
+use crate::state::observed::{Progress, is_lost, progress};
 use crate::state::reason::WaitReason;
 
 /// Prepares the node for its reboot. If it has got new Pods since its drain, it is drained again.
@@ -83,7 +84,7 @@ pub(super) async fn rebooting(
     if is_lost(&pod) && limit(pass, entry).is_some() {
         return pods::replace_pod(pass, &pod).await;
     }
-    if readiness(node).is_err() {
+    if !node.is_ready() {
         return Ok(StepOutcome::InProgress);
     }
     withdraw_unless_safe(pass, &name, entry, &pod).await?;
@@ -103,10 +104,10 @@ pub(super) async fn rebooting(
 /// come back under another name. Nodes that existed before the claim do not count, because all
 /// boards of some models have the same UUID.
 fn rejoined_as<'a>(pass: &'a ReconcileContext<'_>, node: &Node) -> Option<&'a String> {
-    if readiness(node).is_ok() {
+    if node.is_ready() {
         return None;
     }
-    let machine = system_uuid(node)?;
+    let machine = node.system_uuid()?;
     let claimed = pass
         .recorded_entry(&node.name_any())?
         .internal
@@ -116,7 +117,7 @@ fn rejoined_as<'a>(pass: &'a ReconcileContext<'_>, node: &Node) -> Option<&'a St
     pass.nodes
         .iter()
         .find(|(_, other)| {
-            system_uuid(other) == Some(machine) && other.creation_timestamp() > not_before
+            other.system_uuid() == Some(machine) && other.creation_timestamp() > not_before
         })
         .map(|(name, _)| name)
 }
@@ -131,7 +132,7 @@ async fn withdraw_unless_safe(
     entry: &NodeStatus,
     pod: &Pod,
 ) -> Result<()> {
-    let is_late = matches!(phase(pod), None | Some("Pending")) && pods::age(pass, pod) >= MIN_AGE;
+    let is_late = matches!(pod.phase(), None | Some("Pending")) && pods::age(pass, pod) >= MIN_AGE;
     if !is_late && warning(entry, NodeReason::RebootRequestFailed).is_none() {
         return Ok(());
     }
@@ -214,9 +215,7 @@ fn limit(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> Option<RebootDeadli
 /// Turns the termination messages of the reboot Pod into warnings.
 pub(super) fn record_reports(pod: &Pod, entry: &mut NodeStatus) {
     let results = pod
-        .status
-        .iter()
-        .flat_map(|status| status.container_statuses.iter().flatten())
+        .app_statuses()
         .flat_map(|container| [&container.last_state, &container.state])
         .filter_map(|state| state.as_ref()?.terminated.as_ref()?.message.as_ref())
         .map(|message| StepResult::from(message.as_str()));

@@ -1,5 +1,6 @@
 //! The `Verifying` step, which proves that a new Pod can run on the node.
 
+use api_types::NodeExt as _;
 use api_types::agent::UpgradeCode;
 use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
@@ -16,10 +17,7 @@ use crate::objects::{reboot_pod_name, verify_pod, verify_pod_name};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, set_warning, warning};
-use crate::state::observed::{
-    Progress, annotation, boot_id, describe_failure, is_lost, is_schedulable, kubelet_version,
-    progress, readiness,
-};
+use crate::state::observed::{Progress, annotation, describe_failure, is_lost, progress};
 use crate::state::placement::has_substitute;
 use crate::state::reason::FailureReason;
 use crate::state::stall::is_stalled;
@@ -45,7 +43,7 @@ pub(super) async fn verifying(
         claims::uncordon(pass.context, &name, &pass.owner).await?;
     }
     let boot = if spec.reboot_on_success {
-        boot_id(node)
+        node.boot_id()
     } else {
         None
     };
@@ -105,7 +103,7 @@ fn warn_of_other_kubelet(node: &Node, entry: &mut NodeStatus) {
         let minor = kubernetes_minor(rest)?;
         (code == UpgradeCode::Upgraded.to_string()).then_some(minor)
     };
-    if let Some((installed, running)) = installed().zip(kubernetes_minor(kubelet_version(node)))
+    if let Some((installed, running)) = installed().zip(kubernetes_minor(node.kubelet_version()))
         && installed != running
     {
         let message = format!(
@@ -131,7 +129,7 @@ fn is_needed_for_pods(pass: &ReconcileContext<'_>, name: &str, entry: &NodeStatu
     }
     if is_stalled(entry, pass.now) {
         warning(entry, NodeReason::PodsKept).is_some()
-            || !has_substitute(&pass.nodes, name, is_schedulable)
+            || !has_substitute(&pass.nodes, name, Node::is_schedulable)
     } else {
         !has_substitute(&pass.nodes, name, |other| takes_pods(other, pass.now))
     }
@@ -164,9 +162,9 @@ pub(super) async fn confirm(
     let live = claims::read_node(pass.context, &cached.name_any()).await?;
     Ok(
         match live.filter(|live| !has_left_verified_boot(live, entry)) {
-            Some(live) => {
-                readiness(&live).map_or_else(|cause| pods::node_not_ready(&cause), |()| success)
-            }
+            Some(live) => live
+                .readiness()
+                .map_or_else(|cause| pods::node_not_ready(&cause), |()| success),
             // The next reconcile sees this too.
             None => StepOutcome::InProgress,
         },

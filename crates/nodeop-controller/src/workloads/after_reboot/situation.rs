@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::NodeExt as _;
 use api_types::nodeop::{NodeOp, NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::annotations::claims::claimed_by;
 use crate::annotations::repair::needs_repair;
-use crate::objects::role_of;
 use crate::observe::capacity::takes_pods;
-use crate::state::entry::{is_disrupted, is_finished};
-use crate::state::observed::{is_schedulable, name};
+use crate::state::observed::name;
 use crate::state::timeouts::{ObservedTime, min_ready};
 use crate::workloads::claim::waits_for_addons;
 use crate::workloads::record::RecordedWorkloads;
@@ -91,7 +90,7 @@ impl<'a> Cluster<'a> {
         let status = self.node_op.status.as_ref();
         status
             .and_then(|status| status.node_statuses.get(name(node)))
-            .is_some_and(is_finished)
+            .is_some_and(NodeStatus::is_finished)
     }
 
     fn next_repair_after(
@@ -103,7 +102,7 @@ impl<'a> Cluster<'a> {
         let next = self.next_repair?;
         // Defer only to a repair of the same role. Otherwise, healthy control-plane nodes would get
         // the image before the broken worker.
-        let has_same_role = role_of(self.nodes.get(next)?) == role_of(node);
+        let has_same_role = self.nodes.get(next)?.role() == node.role();
         (is_repair(entry, record) && has_same_role).then_some(next)
     }
 
@@ -117,15 +116,15 @@ impl<'a> Cluster<'a> {
                 || (is_repair(entry, record)
                     && claimed_by(other).is_none()
                     && needs_repair(&self.node_op.spec, other));
-            if is_schedulable(other) {
+            if other.is_schedulable() {
                 is_broken && do_others_advance && !self.has_finished(other)
             } else {
                 is_broken || takes_pods(other, self.now)
             }
         };
         let is_cordoned_by_operation =
-            |other: &NodeStatus| is_disrupted(other) && other.step != Some(NodeStep::Soaking);
-        if is_schedulable(node) && !self.nodes.values().any(|other| is_expected_back(other)) {
+            |other: &NodeStatus| other.is_disrupted() && other.step != Some(NodeStep::Soaking);
+        if node.is_schedulable() && !self.nodes.values().any(|other| is_expected_back(other)) {
             Capacity::Complete
         } else if do_others_advance && self.entries().any(is_cordoned_by_operation) {
             Capacity::NodeInProgress
