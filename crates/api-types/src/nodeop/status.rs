@@ -231,30 +231,33 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub joined_later: bool,
 
-    /// Unstable. The controller's bookkeeping, which may change or disappear in any version.
+    /// Unstable. The controller's bookkeeping. Fields marked as shared are read by the
+    /// upgrade-controller or the kubectl plugin. The others may change or disappear in any version.
     #[serde(skip_serializing_if = "InternalStatus::is_empty")]
     pub internal: InternalStatus,
 }
 
-/// What the controller records about a node for its own use.
+// The plugin is installed separately, so it may be older or newer than the controllers. A field
+// that is marked as shared therefore keeps its name and its meaning.
+/// What the controller records about a node, apart from what users read.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct InternalStatus {
-    /// The part of the message of a failed upgrade that says what has happened. The rest
-    /// of the message changes when the node falls back or is rolled back.
+    /// Shared. The part of the message of a failed upgrade that says what has happened. The rest of
+    /// the message changes when the node falls back or is rolled back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 
-    /// True if the node has failed for a Pod whose own image could not be pulled.
+    /// Shared. True if the node has failed for a Pod whose own image could not be pulled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pod_lacks_image: bool,
 
-    /// True if the node was down when it failed in an upgrade, and has been Ready since.
+    /// Shared. True if the node was down when it failed in an upgrade, and has been Ready since.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_returned: bool,
 
-    /// True if the node has failed with the image of an upgrade, and has since been found in
-    /// service on its previous image, as after a rollback by hand.
+    /// Shared. True if the node has failed with the image of an upgrade, and has since been found
+    /// in service on its previous image, as after a rollback by hand.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_left_image: bool,
 
@@ -311,8 +314,8 @@ pub struct InternalStatus {
     #[serde(rename = "verifiedBootID", skip_serializing_if = "Option::is_none")]
     pub verified_boot_id: Option<String>,
 
-    /// Time until which the node is in progress again if it goes down or reboots after
-    /// its success.
+    /// Shared. Time until which the node is in progress again if it goes down or reboots after its
+    /// success.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub watched_until: Option<Time>,
 
@@ -322,7 +325,7 @@ pub struct InternalStatus {
     #[schemars(with = "Recheck")]
     pub recheck: Option<Recheck>,
 
-    /// The UID of the Node when it started, used to detect that another machine has taken
+    /// Shared. The UID of the Node when it started, used to detect that another machine has taken
     /// its name.
     #[serde(rename = "nodeUID", skip_serializing_if = "Option::is_none")]
     pub node_uid: Option<String>,
