@@ -49,9 +49,9 @@ pub(crate) async fn reconcile(watched: &WatchedNodeOp, context: &Context) -> Res
     if watched.metadata.deletion_timestamp.is_some() {
         return deletion::delete(context, watched).await.map(requeue);
     }
-    let mut pass = store::load(context, watched).await?;
+    let mut next = store::load(context, watched).await?;
     for _ in 0..MAX_PASSES {
-        pass = match pass {
+        next = match next {
             AfterPass::Again(node_op) => run_pass(context, &status::with_scope(*node_op)).await?,
             AfterPass::Done(outcome) => return Ok(requeue(outcome)),
         };
@@ -93,14 +93,14 @@ async fn advance(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
         return store::add_finalizer(context, node_op).await;
     }
 
-    let (pass, entries) = observe(context, node_op, &selector, &before, &mut rollout).await?;
-    let mut acted = nodes::act(&pass, entries).await?;
-    let decision = decide(&pass, &selector, &acted.entries, rollout).await?;
+    let (reconcile, entries) = observe(context, node_op, &selector, &before, &mut rollout).await?;
+    let mut acted = nodes::act(&reconcile, entries).await?;
+    let decision = decide(&reconcile, &selector, &acted.entries, rollout).await?;
     if lacks_finalizer && !decision.selection.start.is_empty() {
         return store::add_finalizer(context, node_op).await;
     }
-    nodes::apply_selection(&pass, &decision.selection, &mut acted.entries).await?;
-    update_status(&pass, &before, acted, decision).await
+    nodes::apply_selection(&reconcile, &decision.selection, &mut acted.entries).await?;
+    update_status(&reconcile, &before, acted, decision).await
 }
 
 /// Returns what the pass works with: its context, and the entries of the status, in which the nodes
@@ -134,7 +134,7 @@ async fn observe<'a>(
         own_node: context.own_node.as_deref(),
         now,
     };
-    let pass = ReconcileContext {
+    let reconcile = ReconcileContext {
         due_nodes: selection::due_nodes(&view),
         earlier_node: earlier_node(&view),
         has_stopped: selection::has_stopped(&view),
@@ -159,7 +159,7 @@ async fn observe<'a>(
         closed_gates,
         now,
     };
-    Ok((pass, entries))
+    Ok((reconcile, entries))
 }
 
 /// Which nodes are next, and what the status says about the others.
@@ -170,17 +170,17 @@ struct Decision {
 }
 
 async fn decide(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     selector: &Selector,
     entries: &Entries,
     mut rollout: RolloutStatus,
 ) -> Result<Decision> {
-    let view = view(pass, selector, entries);
+    let view = view(reconcile, selector, entries);
     let mut selection = selection::select(&view);
-    gates::check_gates(pass, &view, &mut selection, &mut rollout).await?;
+    gates::check_gates(reconcile, &view, &mut selection, &mut rollout).await?;
     audit::log_selection(&view, &selection);
     rollout.new_nodes_excluded = new_nodes::exclusion(&view, &selection);
-    let preview = preview::refresh(pass, &view).await?;
+    let preview = preview::refresh(reconcile, &view).await?;
     Ok(Decision {
         selection,
         rollout,
@@ -190,7 +190,7 @@ async fn decide(
 
 /// Writes the result of a pass, and returns what follows it.
 async fn update_status(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     before: &NodeOpStatus,
     acted: Acted,
     decision: Decision,
@@ -200,19 +200,19 @@ async fn update_status(
         node_op,
         now,
         ..
-    } = *pass;
+    } = *reconcile;
     let selection = &decision.selection;
     let mut after = status::next(node_op, acted.entries, selection, decision.rollout, now);
     after.preview = decision.preview;
     if before.start_time.is_none() && after.start_time.is_some() {
-        after.start_time = Some(Time(selection::start_time(node_op, &pass.nodes, now)));
+        after.start_time = Some(Time(selection::start_time(node_op, &reconcile.nodes, now)));
     }
     after_last_node::record_started_nodes(&node_op.spec, &mut after);
     after.image = acted.image;
     if let Some(blocker) = rejection_of_node(&acted.errors) {
         status::block(&mut after, node_op.metadata.generation, blocker, now);
     }
-    let errors = context.pacing.back_off(&pass.owner.uid, &acted.errors);
+    let errors = context.pacing.back_off(&reconcile.owner.uid, &acted.errors);
     let blocker = selection.blocker.as_ref();
     let outcome = after_pass(&node_op.spec, before, &after, blocker, errors.as_ref(), now);
     let entries = after.node_statuses.len();
@@ -224,7 +224,7 @@ async fn update_status(
     let Some(outcome) = outcome else {
         return Ok(AfterPass::Again(written));
     };
-    context.pacing.pause(&pass.owner.uid, entries);
+    context.pacing.pause(&reconcile.owner.uid, entries);
     context.recent_reads.keep(written);
     Ok(AfterPass::Done(outcome))
 }
@@ -245,19 +245,19 @@ fn earlier_node(view: &View<'_>) -> Option<EarlierNode> {
 }
 
 fn view<'a>(
-    pass: &'a ReconcileContext<'_>,
+    reconcile: &'a ReconcileContext<'_>,
     selector: &'a Selector,
     entries: &'a Entries,
 ) -> View<'a> {
     View {
-        node_op: pass.node_op,
+        node_op: reconcile.node_op,
         selector,
-        nodes: &pass.nodes,
+        nodes: &reconcile.nodes,
         entries,
-        busy_nodes: &pass.others.busy_nodes,
-        closed_gate: pass.closed_gates.first(),
-        own_node: pass.context.own_node.as_deref(),
-        now: pass.now,
+        busy_nodes: &reconcile.others.busy_nodes,
+        closed_gate: reconcile.closed_gates.first(),
+        own_node: reconcile.context.own_node.as_deref(),
+        now: reconcile.now,
     }
 }
 

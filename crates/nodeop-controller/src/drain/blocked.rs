@@ -48,20 +48,20 @@ impl DrainPlan {
     /// Kubernetes does not replace another one.
     pub(super) async fn shortfall(
         &self,
-        pass: &ReconcileContext<'_>,
+        reconcile: &ReconcileContext<'_>,
         node: &Node,
         entry: &NodeStatus,
         is_blocked: bool,
     ) -> Result<Option<Shortfall>> {
-        if !is_blocked && !stall::is_stalled(entry, pass.now) {
+        if !is_blocked && !stall::is_stalled(entry, reconcile.now) {
             return Ok(None);
         }
         let is_held = |workload: &Workload| {
             self.choice.leaving_ready.contains_key(workload)
                 && !self.single_replicas.contains(workload)
         };
-        let is_overdue = is_blocked || stall::duration(entry, pass.now) >= MIN_START_TIME;
-        let found = shortfall::holding_back(pass, node, is_held).await?;
+        let is_overdue = is_blocked || stall::duration(entry, reconcile.now) >= MIN_START_TIME;
+        let found = shortfall::holding_back(reconcile, node, is_held).await?;
         Ok(found.filter(|found| found.is_refused() || (is_overdue && !found.is_starting)))
     }
 
@@ -69,7 +69,7 @@ impl DrainPlan {
     /// `delayed` are the Pods whose evictions the drain itself is holding back.
     pub(super) async fn is_about_to_advance(
         &self,
-        pass: &ReconcileContext<'_>,
+        reconcile: &ReconcileContext<'_>,
         node: &str,
         entry: &NodeStatus,
         delayed: &[&Pod],
@@ -89,7 +89,7 @@ impl DrainPlan {
             Some(NodeReason::Draining | NodeReason::WorkloadsNotReady) => REACTION_TIME,
             _ => SignedDuration::ZERO,
         };
-        if stall::duration(entry, pass.now) < patience {
+        if stall::duration(entry, reconcile.now) < patience {
             return Ok(true);
         }
 
@@ -106,8 +106,8 @@ impl DrainPlan {
             workloads.contains(workload) || self.pdbs.iter().any(|pdb| pdb::selects(pdb, pod))
         };
         for namespace in &namespaces {
-            let pods = count_matching(pass, node, namespace, is_awaited).await?;
-            if may_become_ready_soon(pass, entry, &pods) {
+            let pods = count_matching(reconcile, node, namespace, is_awaited).await?;
+            if may_become_ready_soon(reconcile, entry, &pods) {
                 return Ok(true);
             }
         }
@@ -118,11 +118,12 @@ impl DrainPlan {
 /// Returns `true` if one of the Pods, or its replacement, is likely to count as healthy for its PDB
 /// soon.
 fn may_become_ready_soon(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     entry: &NodeStatus,
     pods: &PodCounts,
 ) -> bool {
-    let timeout = SignedDuration::from_secs(pass.node_op.spec.rollout.workload_timeout().into());
+    let timeout =
+        SignedDuration::from_secs(reconcile.node_op.spec.rollout.workload_timeout().into());
     let is_starting = pods
         .newest_starting
         .is_some_and(|age| age < timeout.max(MIN_START_TIME));
@@ -132,7 +133,7 @@ fn may_become_ready_soon(
     // A Pod may be scheduled once a node that was cordoned earlier is back.
     let may_get_node = pods.unscheduled > 0
         && entry.step == Some(NodeStep::Draining)
-        && pass
+        && reconcile
             .recorded_entries()
             .any(|other| other.step.is_some_and(NodeStep::is_out_of_service));
     pods.terminating > 0 || is_starting || is_just_ready || may_get_node

@@ -143,13 +143,13 @@ impl DrainPlan {
     /// Evicts the Pods that have to leave, and returns the Pods that are still on the node.
     pub(crate) async fn evict(
         self,
-        pass: &ReconcileContext<'_>,
+        reconcile: &ReconcileContext<'_>,
         live: &Node,
         entry: &NodeStatus,
         waves: Waves,
     ) -> Result<Drain> {
         let node = name(live);
-        let context = pass.context;
+        let context = reconcile.context;
         let choice = &self.choice;
         // The drains of other nodes may be waiting for the memory that this plan has reserved, so
         // stop sending evictions after half the request timeout.
@@ -208,9 +208,9 @@ impl DrainPlan {
         let is_blocked = !is_advancing
             && left.iter().any(|left| left.is_blocked)
             && !self
-                .is_about_to_advance(pass, node, entry, &delayed)
+                .is_about_to_advance(reconcile, node, entry, &delayed)
                 .await?;
-        let shortfall = self.shortfall(pass, live, entry, is_blocked).await?;
+        let shortfall = self.shortfall(reconcile, live, entry, is_blocked).await?;
         left.extend(choice.last_ready.iter().map(|(_, left)| left.clone()));
         left.extend(
             deferred

@@ -30,17 +30,17 @@ use crate::workloads::{replacements, shortfall};
 /// the operation continues, the next node is claimed while the replacement is still starting. Its
 /// own record then shows one Ready Pod, and only that of the failed node shows two.
 pub(super) fn replicated(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     target: &Target<'_>,
     record: &RecordedWorkloads,
 ) -> BTreeSet<Workload> {
-    if target.since.is_none() || pass.node_op.spec.rollout.workload_timeout() == 0 {
+    if target.since.is_none() || reconcile.node_op.spec.rollout.workload_timeout() == 0 {
         return BTreeSet::new();
     }
     // The claim has already taken over the counts of this operation's nodes in progress. The cache
     // may still show the claim of a node that has just completed with all its workloads.
     let is_accounted_for = |node: &Node| {
-        pass.recorded_entry(name(node)).is_some_and(|entry| {
+        reconcile.recorded_entry(name(node)).is_some_and(|entry| {
             let are_workloads_back = entry.phase == NodePhase::Completed
                 && target.reboots
                 && warning(entry, NodeReason::WorkloadsNotReady).is_none();
@@ -76,7 +76,7 @@ fn replacement_timeout(spec: &NodeOpSpec, options: &DrainOptions) -> SignedDurat
 
 /// Returns the name of the Pod that has to wait, for each `replicated` workload that has one.
 pub(super) async fn find(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
     target: &Target<'_>,
@@ -94,28 +94,29 @@ pub(super) async fn find(
     {
         // If the replicas share an exclusive volume, no replacement can start elsewhere while the
         // last Pod holds that volume, so the Pod must not wait.
-        let sharing = read::sharing_exclusive_volume(pass, target.node, pods, &candidates).await?;
+        let sharing =
+            read::sharing_exclusive_volume(reconcile, target.node, pods, &candidates).await?;
         candidates = &candidates - &sharing;
     }
 
-    let is_stalled = stall::is_still_stalled(entry, &pass.nodes, pass.now);
+    let is_stalled = stall::is_still_stalled(entry, &reconcile.nodes, reconcile.now);
     let is_node_expected = target
         .other_nodes()
-        .any(|node| takes_pods(node, pass.now) && !node.is_schedulable());
-    let timeout = replacement_timeout(&pass.node_op.spec, target.options);
+        .any(|node| takes_pods(node, reconcile.now) && !node.is_schedulable());
+    let timeout = replacement_timeout(&reconcile.node_op.spec, target.options);
     let has_timed_out = target
         .since
-        .is_some_and(|since| pass.now.duration_since(since) >= timeout);
+        .is_some_and(|since| reconcile.now.duration_since(since) >= timeout);
 
     let record = RecordedWorkloads::from_node(node).only(&candidates);
     let mut last = BTreeMap::new();
-    for (workload, pods) in count_pods(pass, target.node, &record).await? {
+    for (workload, pods) in count_pods(reconcile, target.node, &record).await? {
         let Some(survivor) = pods.survivor.as_ref().filter(|survivor| survivor.is_here) else {
             continue;
         };
         let is_only_unscheduled = pods.unscheduled > 0 && pods.starting + pods.already_unready == 0;
         // The wait for replacements misses a Pod only if this node's own record has counted it.
-        let is_replacement_awaited = replacements::are_awaited(pass, node)
+        let is_replacement_awaited = replacements::are_awaited(reconcile, node)
             && record.ready.get(&workload).is_some_and(|ready| *ready > 1);
         let is_worth_waiting = if pods.is_unready_on_upgraded_node() && is_replacement_awaited {
             // The image may be bad, and this Pod the only one that still works. At its timeout,
@@ -129,11 +130,12 @@ pub(super) async fn find(
         };
         let stays = if is_worth_waiting {
             // A workload that was scaled down to one replica starts no replacement.
-            let desired = desired(pass.context, &workload).await?;
+            let desired = desired(reconcile.context, &workload).await?;
             desired.may_have_several_replicas()
         } else {
             // If Kubernetes has not replaced the other Pods, it will not replace this one either.
-            let lacking = shortfall::holding_back(pass, node, |other| *other == workload).await?;
+            let lacking =
+                shortfall::holding_back(reconcile, node, |other| *other == workload).await?;
             lacking.is_some()
         };
         if stays {

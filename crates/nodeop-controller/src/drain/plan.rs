@@ -33,28 +33,37 @@ pub(crate) struct DrainPlan {
 /// Returns `None` if the operation does not drain. Drop the plan before making another one, because
 /// the next plan may have to wait for the memory that this plan has reserved.
 pub(crate) async fn plan(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: Option<&NodeStatus>,
 ) -> Result<Option<DrainPlan>> {
-    let spec = &pass.node_op.spec;
+    let spec = &reconcile.node_op.spec;
     if !spec.drains() {
         return Ok(None);
     }
     let options = spec.drain_options.clone().unwrap_or_default();
-    let target = read::target(pass, node, entry, &options);
+    let target = read::target(reconcile, node, entry, &options);
     let record = RecordedWorkloads::from_node(node);
-    let replicated = last_ready::replicated(pass, &target, &record);
+    let replicated = last_ready::replicated(reconcile, &target, &record);
 
-    let (pods, pdbs, reservation) = read::pods_and_pdbs(pass, &target).await?;
-    let constraints = read::constraints(pass, &target, &pods, pdbs, &replicated).await?;
+    let (pods, pdbs, reservation) = read::pods_and_pdbs(reconcile, &target).await?;
+    let constraints = read::constraints(reconcile, &target, &pods, pdbs, &replicated).await?;
     let last_ready = match entry {
         Some(entry) => {
-            last_ready::find(pass, node, entry, &target, &pods, &constraints, replicated).await?
+            last_ready::find(
+                reconcile,
+                node,
+                entry,
+                &target,
+                &pods,
+                &constraints,
+                replicated,
+            )
+            .await?
         }
         None => BTreeMap::new(),
     };
-    let facts = read::facts(pass, &target, &pods, &constraints, &record, last_ready).await?;
+    let facts = read::facts(reconcile, &target, &pods, &constraints, &record, last_ready).await?;
 
     Ok(Some(DrainPlan {
         choice: choose(pods, &facts),

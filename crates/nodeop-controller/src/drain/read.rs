@@ -36,52 +36,52 @@ const MAX_OWNERS_READ: usize = 16;
 
 /// Returns what the caches say about the drain of a node.
 pub(super) fn target<'a>(
-    pass: &'a ReconcileContext<'_>,
+    reconcile: &'a ReconcileContext<'_>,
     node: &'a Node,
     entry: Option<&NodeStatus>,
     options: &'a DrainOptions,
 ) -> Target<'a> {
     Target {
         node: name(node),
-        nodes: &pass.nodes,
+        nodes: &reconcile.nodes,
         options,
-        reboots: pass.node_op.spec.reboot_on_success,
+        reboots: reconcile.node_op.spec.reboot_on_success,
         stays_cordoned: node.is_cordoned() && cordoned_by(node).is_none(),
-        own_controllers: own_controllers(pass.context),
-        own_namespace: &pass.context.requests.lease_namespace,
+        own_controllers: own_controllers(reconcile.context),
+        own_namespace: &reconcile.context.requests.lease_namespace,
         // `claimTime` is missing if the status write after the claim was lost.
         since: entry.map(|entry| {
             entry
                 .internal
                 .claim_time
                 .as_ref()
-                .map_or(pass.now, |time| time.0)
+                .map_or(reconcile.now, |time| time.0)
         }),
-        now: pass.now,
+        now: reconcile.now,
     }
 }
 
 /// Returns the Pods of the node, their PDBs, and the reservation of their memory.
 pub(super) async fn pods_and_pdbs(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     target: &Target<'_>,
 ) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>, Reservation)> {
-    let mut reservation = reserve(pass.context, Size::Small).await?;
-    let mut read = read_within(pass, target, &mut reservation).await;
+    let mut reservation = reserve(reconcile.context, Size::Small).await?;
+    let mut read = read_within(reconcile, target, &mut reservation).await;
     if reservation.is_exceeded() {
         drop(reservation);
-        reservation = reserve(pass.context, Size::Large).await?;
-        read = read_within(pass, target, &mut reservation).await;
+        reservation = reserve(reconcile.context, Size::Large).await?;
+        read = read_within(reconcile, target, &mut reservation).await;
     }
     read.map(|(pods, pdbs)| (pods, pdbs, reservation))
 }
 
 async fn read_within(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     target: &Target<'_>,
     reservation: &mut Reservation,
 ) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>)> {
-    let pods = pods(pass.context, target.node, reservation).await?;
+    let pods = pods(reconcile.context, target.node, reservation).await?;
     let nothing_read = Constraints::default();
     let disrupted: Vec<&Pod> = pods
         .iter()
@@ -90,14 +90,14 @@ async fn read_within(
             group == Group::Movable || group.goes_down_with_node(target)
         })
         .collect();
-    let pdbs = pdbs_of(pass, &disrupted, reservation).await?;
+    let pdbs = pdbs_of(reconcile, &disrupted, reservation).await?;
     Ok((pods, pdbs))
 }
 
 /// Reads the volumes and owners that may keep a Pod on the node. `replicated` are the workloads
 /// whose last Ready Pod may have to wait.
 pub(super) async fn constraints(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     target: &Target<'_>,
     pods: &[Pod],
     pdbs: Vec<PodDisruptionBudget>,
@@ -111,7 +111,7 @@ pub(super) async fn constraints(
         .iter()
         .any(|pod| may_be_pinned_by_volume(pod, target, &constraints, replicated))
     {
-        let volumes = volumes_of_cluster(pass).await?;
+        let volumes = volumes_of_cluster(reconcile).await?;
         constraints.volumes = volumes.iter().filter_map(node_affinity).collect();
     }
     let possibly_bound = pods
@@ -119,9 +119,9 @@ pub(super) async fn constraints(
         .filter(|pod| may_be_bound(pod, target, &constraints))
         .filter_map(Workload::for_long_running_pod)
         .collect();
-    constraints.bound = bound_workloads(pass.context, target.node, possibly_bound).await?;
+    constraints.bound = bound_workloads(reconcile.context, target.node, possibly_bound).await?;
     let staying = staying(pods, &constraints, target);
-    discount_finished_pods(pass.context, &staying, &mut constraints.pdbs).await?;
+    discount_finished_pods(reconcile.context, &staying, &mut constraints.pdbs).await?;
     Ok(constraints)
 }
 
@@ -160,7 +160,7 @@ fn may_be_bound(pod: &Pod, target: &Target<'_>, constraints: &Constraints) -> bo
 
 /// Reads what chooses a rule within its group, and returns all facts.
 pub(super) async fn facts<'a>(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     target: &'a Target<'a>,
     pods: &[Pod],
     constraints: &'a Constraints,
@@ -183,10 +183,11 @@ pub(super) async fn facts<'a>(
             .iter()
             .map(|pdb| Loss::new(pdb, pods, &staying))
             .collect(),
-        served_elsewhere: served_elsewhere(pass, target.node, &pinned, pdbs, &record.ready).await?,
-        awaited_volumes: awaited_volumes(pass, target.node, pods, &pinned, pdbs).await?,
+        served_elsewhere: served_elsewhere(reconcile, target.node, &pinned, pdbs, &record.ready)
+            .await?,
+        awaited_volumes: awaited_volumes(reconcile, target.node, pods, &pinned, pdbs).await?,
         last_ready,
-        covered_by_role: covered_by_role(pass.context, target, pods, constraints).await?,
+        covered_by_role: covered_by_role(reconcile.context, target, pods, constraints).await?,
     })
 }
 
@@ -223,7 +224,7 @@ async fn bound_workloads(
 ///
 /// All Pods have to be Ready, because an ordered StatefulSet creates none while one is not.
 async fn served_elsewhere(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &str,
     pinned: &[&Pod],
     pdbs: &[PodDisruptionBudget],
@@ -247,7 +248,7 @@ async fn served_elsewhere(
             let is_fine = if host == node {
                 pod.is_available() || pod.is_terminating()
             } else {
-                pod.is_available() && !pass.is_losing_pods(host)
+                pod.is_available() && !reconcile.is_losing_pods(host)
             };
             if !is_fine {
                 healthy.remove(&workload);
@@ -255,7 +256,7 @@ async fn served_elsewhere(
                 elsewhere.insert(workload);
             }
         };
-        visit_pods(pass.context, Scope::Namespace(namespace), examine).await?;
+        visit_pods(reconcile.context, Scope::Namespace(namespace), examine).await?;
     }
     Ok(&healthy & &elsewhere)
 }
@@ -264,7 +265,7 @@ async fn served_elsewhere(
 /// volume is attached to the node. See `canDeleteInstanceManagerPDB`:
 /// <https://github.com/longhorn/longhorn-manager/blob/002a6a67e4/controller/instance_manager_controller.go>
 async fn awaited_volumes(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &str,
     pods: &[Pod],
     pinned: &[&Pod],
@@ -274,7 +275,7 @@ async fn awaited_volumes(
     let may_hold_volume = |pod: &&Pod| pvc_names(pod).next().is_some() && !is_managed(pod);
     if pods.iter().any(|pod| pdb::may_await_detach(pdbs, pod)) && pinned.iter().any(may_hold_volume)
     {
-        attached_pvcs(pass, node).await
+        attached_pvcs(reconcile, node).await
     } else {
         Ok(BTreeSet::new())
     }
@@ -319,7 +320,7 @@ async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
 
 /// Returns the PDBs that select one of the Pods.
 async fn pdbs_of(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     pods: &[&Pod],
     reservation: &mut Reservation,
 ) -> Result<Vec<PodDisruptionBudget>> {
@@ -333,7 +334,7 @@ async fn pdbs_of(
         reservation.charge(&pdb, 0)?;
         Ok(Some(pdb))
     };
-    let mut cache = pass.pdbs.lock().await;
+    let mut cache = reconcile.pdbs.lock().await;
     let (cached, missing): (BTreeSet<_>, BTreeSet<_>) = pods
         .iter()
         .filter_map(|pod| pod.namespace())
@@ -356,7 +357,8 @@ async fn pdbs_of(
             keep(pdb)
         };
         found.extend(
-            pass.context
+            reconcile
+                .context
                 .list_filtered(&ListParams::default(), keep_missing)
                 .await?,
         );
@@ -381,11 +383,12 @@ fn own_controllers(context: &Context) -> BTreeSet<OwnerId> {
 }
 
 async fn volumes_of_cluster<'a>(
-    pass: &'a ReconcileContext<'_>,
+    reconcile: &'a ReconcileContext<'_>,
 ) -> Result<&'a Vec<PersistentVolume>> {
     let all = ListParams::default();
-    pass.volumes
-        .get_or_try_init(|| pass.context.list(&all))
+    reconcile
+        .volumes
+        .get_or_try_init(|| reconcile.context.list(&all))
         .await
 }
 
@@ -399,12 +402,12 @@ fn bound_pvc(volume: &PersistentVolume) -> Option<PvcName> {
 /// attached to a second node. Kubernetes does not enforce `ReadWriteOnce` for volumes that are
 /// never attached, such as NFS.
 pub(super) async fn sharing_exclusive_volume(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &str,
     pods: &[Pod],
     candidates: &BTreeSet<Workload>,
 ) -> Result<BTreeSet<Workload>> {
-    let exclusive: BTreeSet<_> = volumes_of_cluster(pass)
+    let exclusive: BTreeSet<_> = volumes_of_cluster(reconcile)
         .await?
         .iter()
         .filter(|volume| {
@@ -426,7 +429,7 @@ pub(super) async fn sharing_exclusive_volume(
     if users_of(&exclusive).is_empty() {
         return Ok(BTreeSet::new());
     }
-    let attached = attached_pvcs(pass, node).await?;
+    let attached = attached_pvcs(reconcile, node).await?;
     Ok(users_of(&(&exclusive & &attached)))
 }
 
@@ -529,8 +532,8 @@ async fn with_sibling_outside(
 }
 
 /// Returns the namespace and name of each PVC whose volume is attached to the node.
-async fn attached_pvcs(pass: &ReconcileContext<'_>, node: &str) -> Result<BTreeSet<PvcName>> {
-    let attachments = pass
+async fn attached_pvcs(reconcile: &ReconcileContext<'_>, node: &str) -> Result<BTreeSet<PvcName>> {
+    let attachments = reconcile
         .context
         .list::<VolumeAttachment>(&ListParams::default())
         .await?;
@@ -542,7 +545,7 @@ async fn attached_pvcs(pass: &ReconcileContext<'_>, node: &str) -> Result<BTreeS
     if attached.is_empty() {
         return Ok(BTreeSet::new());
     }
-    Ok(volumes_of_cluster(pass)
+    Ok(volumes_of_cluster(reconcile)
         .await?
         .iter()
         .filter(|volume| attached.contains(name(*volume)))
@@ -552,9 +555,12 @@ async fn attached_pvcs(pass: &ReconcileContext<'_>, node: &str) -> Result<BTreeS
 
 /// Returns `true` if a volume is still attached to the node although no Pod there uses it. If the
 /// node rebooted now, a Pod with this volume could not start elsewhere for minutes.
-pub(crate) async fn has_unused_volumes(pass: &ReconcileContext<'_>, node: &str) -> Result<bool> {
-    let context = pass.context;
-    let mut unused = attached_pvcs(pass, node).await?;
+pub(crate) async fn has_unused_volumes(
+    reconcile: &ReconcileContext<'_>,
+    node: &str,
+) -> Result<bool> {
+    let context = reconcile.context;
+    let mut unused = attached_pvcs(reconcile, node).await?;
     if unused.is_empty() {
         return Ok(false);
     }

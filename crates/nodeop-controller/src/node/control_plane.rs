@@ -123,16 +123,16 @@ fn remaining_report_delay(
 /// Returns why the control plane cannot spare this node now. Reads every other control-plane node
 /// from the API server.
 pub(crate) async fn blocker(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
 ) -> Result<Option<(WaitReason, String)>> {
     let mut down = None;
-    for (other, _) in others(&pass.nodes, name) {
-        let Some(node) = claims::read_node(pass.context, other).await? else {
+    for (other, _) in others(&reconcile.nodes, name) {
+        let Some(node) = claims::read_node(reconcile.context, other).await? else {
             continue;
         };
         if let Some(claimant) = claimed_by(&node)
-            && goes_first(pass, &claimant, other, name).await?
+            && goes_first(reconcile, &claimant, other, name).await?
         {
             let message = format!(
                 "Waiting for NodeOp {}, which disrupts control-plane node {other}.",
@@ -150,7 +150,7 @@ pub(crate) async fn blocker(
         }
         let cause = match node.serves_control_plane() {
             Err(cause) => cause,
-            Ok(()) if has_heartbeat(pass.context, other).await? => continue,
+            Ok(()) if has_heartbeat(reconcile.context, other).await? => continue,
             Ok(()) => "it is shown as Ready, but its kubelet has not renewed its Lease".to_owned(),
         };
         let message = format!("Control-plane node {other} is not Ready: {cause}.");
@@ -161,8 +161,12 @@ pub(crate) async fn blocker(
     if down.is_some() {
         return Ok(down);
     }
-    let remaining =
-        remaining_report_delay(pass.node_op, &pass.nodes, pass.observed.leads_for, pass.now);
+    let remaining = remaining_report_delay(
+        reconcile.node_op,
+        &reconcile.nodes,
+        reconcile.observed.leads_for,
+        reconcile.now,
+    );
     Ok(remaining.map(|_| {
         let message = "Waiting for up to 90 s after a change of the leader, until Kubernetes has \
              reported which control-plane nodes are down.";
@@ -177,12 +181,12 @@ pub(crate) async fn blocker(
 /// forever. If they belong to different operations, the lock decides. Within one operation, the
 /// node with the smaller name goes first.
 async fn goes_first(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     claimant: &Owner,
     other: &str,
     name: &str,
 ) -> Result<bool> {
-    let node_op = match read_holder(pass.context, claimant).await? {
+    let node_op = match read_holder(reconcile.context, claimant).await? {
         NamedOperation::Gone => return Ok(false),
         NamedOperation::Unreadable => return Ok(true),
         NamedOperation::Found(node_op) => node_op,
@@ -193,7 +197,7 @@ async fn goes_first(
         .and_then(|status| status.node_statuses.get(other));
     Ok(entry.is_some_and(|entry| {
         let waits = entry.reason == Some(NodeReason::ControlPlaneBusy);
-        entry.is_in_progress() && (!waits || (*claimant == pass.owner && other < name))
+        entry.is_in_progress() && (!waits || (*claimant == reconcile.owner && other < name))
     }))
 }
 

@@ -83,12 +83,12 @@ pub(crate) enum Unmet {
 
 /// Checks whether an operation that disrupts nodes may take this action on the node now.
 pub(crate) async fn check(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
     action: NodeAction,
 ) -> Result<Check> {
-    let check = check_all(pass, name, entry, action).await?;
+    let check = check_all(reconcile, name, entry, action).await?;
     match &check {
         Check::Passed { .. } => tracing::debug!(?action, "all preconditions hold"),
         Check::Failed(unmet) => tracing::debug!(
@@ -101,17 +101,17 @@ pub(crate) async fn check(
 }
 
 async fn check_all(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
     action: NodeAction,
 ) -> Result<Check> {
     let started = Instant::now();
-    let node = match check_cluster(pass, name, entry, action).await? {
+    let node = match check_cluster(reconcile, name, entry, action).await? {
         Check::Passed { node, .. } => node,
         failed @ Check::Failed(_) => return Ok(failed),
     };
-    let kept_pods = match drain::plan(pass, &node, Some(entry)).await? {
+    let kept_pods = match drain::plan(reconcile, &node, Some(entry)).await? {
         Some(plan) if !plan.is_done() => {
             return Ok(Check::Failed(Unmet::NotDrained(node, Box::new(plan))));
         }
@@ -121,14 +121,14 @@ async fn check_all(
     // Only the Job needs a dry run. The controller creates the reboot Pod itself, so it sees a
     // rejection at once.
     if action == NodeAction::Command
-        && let Some(why) = admission::dry_run(pass, name).await?
+        && let Some(why) = admission::dry_run(reconcile, name).await?
     {
         return Ok(Check::Failed(Unmet::PodRejected(why)));
     }
     if started.elapsed() < MAX_AGE {
         return Ok(Check::Passed { node, kept_pods });
     }
-    Ok(match check_cluster(pass, name, entry, action).await? {
+    Ok(match check_cluster(reconcile, name, entry, action).await? {
         Check::Passed { node, .. } => Check::Passed { node, kept_pods },
         failed @ Check::Failed(_) => failed,
     })
@@ -136,28 +136,28 @@ async fn check_all(
 
 /// Checks everything but Pods: the Node, other operations and the control plane.
 async fn check_cluster(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
     action: NodeAction,
 ) -> Result<Check> {
-    let spec = &pass.node_op.spec;
+    let spec = &reconcile.node_op.spec;
     let failed = |unmet| Ok(Check::Failed(unmet));
 
-    let node = claims::read_node(pass.context, name).await?;
+    let node = claims::read_node(reconcile.context, name).await?;
     let Some(node) = node
         .filter(|node| entry.internal.node_uid.is_none() || node.uid() == entry.internal.node_uid)
     else {
         return failed(Unmet::NodeGone);
     };
-    if let Some(unmet) = check_node(pass, &node, entry, action) {
+    if let Some(unmet) = check_node(reconcile, &node, entry, action) {
         return failed(unmet);
     }
 
-    if let Some(earlier) = &pass.earlier_node {
+    if let Some(earlier) = &reconcile.earlier_node {
         return failed(Unmet::EarlierNode(earlier.clone()));
     }
-    match owning_upgrade::hold(pass.context, pass.node_op).await? {
+    match owning_upgrade::hold(reconcile.context, reconcile.node_op).await? {
         None => {}
         // As with `spec.paused` of the NodeOp, a node that is already claimed still runs its
         // command.
@@ -166,7 +166,7 @@ async fn check_cluster(
         Some(hold) => return failed(Unmet::Upgrade(hold)),
     }
 
-    let jobs = other_operations::read_jobs(pass.context, &pass.owner, name).await?;
+    let jobs = other_operations::read_jobs(reconcile.context, &reconcile.owner, name).await?;
     if let Some(other) = &jobs.running {
         return failed(Unmet::OtherOperation(other.clone()));
     }
@@ -175,15 +175,17 @@ async fn check_cluster(
     }
 
     let is_serialized = control_plane::is_serialized(spec, role(entry, Some(&node)));
-    if is_serialized && let Some((reason, message)) = control_plane::blocker(pass, name).await? {
+    if is_serialized
+        && let Some((reason, message)) = control_plane::blocker(reconcile, name).await?
+    {
         return failed(Unmet::ControlPlane(reason, message));
     }
-    let is_claimed = claimed_by(&node).as_ref() == Some(&pass.owner);
+    let is_claimed = claimed_by(&node).as_ref() == Some(&reconcile.owner);
     if !is_claimed || (spec.cordons() && !node.is_cordoned()) {
         return failed(Unmet::NotClaimed(Box::new(node)));
     }
     // The node may have become a control-plane node after its claim.
-    if is_serialized && !control_plane::keep_lock(pass.context, pass.node_op).await? {
+    if is_serialized && !control_plane::keep_lock(reconcile.context, reconcile.node_op).await? {
         let message = "Waiting for another operation, which disrupts a control-plane node.";
         let reason = WaitReason::ControlPlaneBusy;
         return failed(Unmet::ControlPlane(reason, message.to_owned()));
@@ -196,7 +198,7 @@ async fn check_cluster(
 
 /// Checks what the Node itself and the spec say.
 fn check_node(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
     action: NodeAction,
@@ -204,13 +206,13 @@ fn check_node(
     if action == NodeAction::Reboot && has_rebooted(node, entry) {
         return Some(Unmet::AlreadyRebooted);
     }
-    if action == NodeAction::Reboot && pass.node_op.spec.paused {
+    if action == NodeAction::Reboot && reconcile.node_op.spec.paused {
         return Some(Unmet::Paused);
     }
     if node.is_protected() {
         return Some(Unmet::Protected);
     }
-    if let Some(other) = claimed_by(node).filter(|other| *other != pass.owner) {
+    if let Some(other) = claimed_by(node).filter(|other| *other != reconcile.owner) {
         return Some(Unmet::OtherOperation(other.display()));
     }
     node.readiness().err().map(Unmet::NodeNotReady)

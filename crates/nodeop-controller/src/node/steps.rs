@@ -59,7 +59,7 @@ impl Suspended {
     /// After an error, the step is discarded, so that a later pass finds the suspects again.
     pub(crate) async fn resume(
         self: Box<Self>,
-        pass: &ReconcileContext<'_>,
+        reconcile: &ReconcileContext<'_>,
         failing_others: Result<()>,
     ) -> Result<Box<NodeStatus>> {
         let name = observed::name(&*self.node);
@@ -71,34 +71,36 @@ impl Suspended {
         let outcome = match (failing_others, self.afterward) {
             (Ok(()), Afterward::Continue(outcome)) => Ok(outcome),
             (Ok(()), Afterward::StartOver) => {
-                disruption::start_over(pass, name, &mut entry, None).await
+                disruption::start_over(reconcile, name, &mut entry, None).await
             }
             (Err(error), _) => Err(error),
         };
         let outcome = outcome.or_else(|error| wait_if_rejected(entry.step, error))?;
-        conclude(pass, name, Some(&self.node), entry, outcome).await
+        conclude(reconcile, name, Some(&self.node), entry, outcome).await
     }
 }
 
 /// Reconciles one node. A preflight may add to `image`, which all nodes of the pass share, because
 /// the first digest that one of them reports is binding for the others.
 pub(crate) async fn reconcile_node(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     before: &NodeStatus,
     image: &Mutex<Option<ResolvedImage>>,
 ) -> Result<NodeUpdate> {
     let mut entry = before.clone();
-    let node = find_node(pass, name, &entry).await?;
+    let node = find_node(reconcile, name, &entry).await?;
     entry.role = Some(role(&entry, node.as_deref()));
-    if recheck::is_abandoned(node.as_deref(), &entry, &pass.owner) {
-        return Ok(NodeUpdate::Entry(abandon_recheck(pass, name, entry).await?));
+    if recheck::is_abandoned(node.as_deref(), &entry, &reconcile.owner) {
+        return Ok(NodeUpdate::Entry(
+            abandon_recheck(reconcile, name, entry).await?,
+        ));
     }
     let outcome = match &node {
-        Some(node) if is_down_while_none_may_start(pass, node, &entry) => {
+        Some(node) if is_down_while_none_may_start(reconcile, node, &entry) => {
             return Ok(NodeUpdate::Entry(None));
         }
-        Some(node) => match run_step(pass, node, &mut entry, image).await {
+        Some(node) => match run_step(reconcile, node, &mut entry, image).await {
             Ok(StepVerdict::Own(outcome)) => outcome,
             Ok(StepVerdict::FailOthers(suspects, afterward)) => {
                 let suspended = Suspended {
@@ -111,10 +113,10 @@ pub(crate) async fn reconcile_node(
             }
             Err(error) => wait_if_rejected(entry.step, error)?,
         },
-        None if entry.is_in_progress() => node_is_gone(pass, name, &entry).await?,
+        None if entry.is_in_progress() => node_is_gone(reconcile, name, &entry).await?,
         None => return Ok(NodeUpdate::Entry(None)),
     };
-    let entry = conclude(pass, name, node.as_deref(), entry, outcome).await?;
+    let entry = conclude(reconcile, name, node.as_deref(), entry, outcome).await?;
     Ok(NodeUpdate::Entry(Some(entry)))
 }
 
@@ -122,7 +124,7 @@ pub(crate) async fn reconcile_node(
 ///
 /// A claim or cordon is removed before the result that follows it is written.
 async fn conclude(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     node: Option<&Node>,
     mut entry: NodeStatus,
@@ -133,37 +135,43 @@ async fn conclude(
         // The drain may have evicted an admission webhook that has no other node to run on, so a
         // rejected Pod counts as a stall.
         StepOutcome::Wait(WaitReason::PodRejected, _) if entry.internal.claim_time.is_some() => {
-            stall::observe(&mut entry, 0, &pass.nodes, pass.now);
+            stall::observe(&mut entry, 0, &reconcile.nodes, reconcile.now);
         }
         // The same goes for a Job without a Pod, because the Job controller needs that webhook too.
-        _ if entry.internal.claim_time.is_some() && command::lacks_pod(pass, name, &entry) => {
-            stall::observe(&mut entry, 0, &pass.nodes, pass.now);
+        _ if entry.internal.claim_time.is_some() && command::lacks_pod(reconcile, name, &entry) => {
+            stall::observe(&mut entry, 0, &reconcile.nodes, reconcile.now);
         }
         _ => entry.internal.stall = None,
     }
-    let timeouts = pass.timeouts(name, entry.step);
-    let mut outcome = timeouts.apply(&entry, outcome, pass.now);
+    let timeouts = reconcile.timeouts(name, entry.step);
+    let mut outcome = timeouts.apply(&entry, outcome, reconcile.now);
     if outcome.is_final() {
-        outcome = finish_or_wait(pass, name, node, &mut entry, outcome).await?;
+        outcome = finish_or_wait(reconcile, name, node, &mut entry, outcome).await?;
     } else if let Some(node) = node
-        && let Err(error) = disruption::restore_cordon(pass, node, &entry).await
+        && let Err(error) = disruption::restore_cordon(reconcile, node, &entry).await
     {
         // Only log the error, so that the outcome is not lost. The check before the reboot requires
         // the cordon anyway.
         tracing::warn!(%error, "failed to cordon a node again; retrying");
     }
-    timeouts.record(&mut entry, outcome, pass.now);
+    timeouts.record(&mut entry, outcome, reconcile.now);
     Ok(Box::new(entry))
 }
 
 /// Ends a recheck without a verdict. A node that had succeeded keeps its success, and a node that
 /// had failed in an earlier attempt loses its status entry.
 async fn abandon_recheck(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     mut entry: NodeStatus,
 ) -> Result<Option<Box<NodeStatus>>> {
-    cleanup::delete_node_pods(pass.context, pass.node_op, name, FailedPods::Delete).await?;
+    cleanup::delete_node_pods(
+        reconcile.context,
+        reconcile.node_op,
+        name,
+        FailedPods::Delete,
+    )
+    .await?;
     if entry.internal.recheck.take() == Some(Recheck::AfterFailure) {
         return Ok(None);
     }
@@ -171,65 +179,81 @@ async fn abandon_recheck(
     let message = "The node went down after its success, and was then deleted or taken over by \
          another operation.";
     let outcome = StepOutcome::Completed(message.to_owned());
-    pass.timeouts(name, None)
-        .record(&mut entry, outcome, pass.now);
+    reconcile
+        .timeouts(name, None)
+        .record(&mut entry, outcome, reconcile.now);
     Ok(Some(Box::new(entry)))
 }
 
 /// Releases the node and returns its result. A success is written only after the release. So if the
 /// Node is unreadable, the node waits, and fails at the deadline.
 async fn finish_or_wait(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     node: Option<&Node>,
     entry: &mut NodeStatus,
     outcome: StepOutcome,
 ) -> Result<StepOutcome> {
-    let why = match finish::finish(pass, name, node, entry, outcome).await {
+    let why = match finish::finish(reconcile, name, node, entry, outcome).await {
         Ok(result) => return Ok(result),
         Err(error) => explain_unreadable(&error).ok_or(error)?,
     };
     let wait = StepOutcome::wait(WaitReason::RequestRejected, why);
-    match pass.timeouts(name, entry.step).apply(entry, wait, pass.now) {
-        failure if failure.is_final() => finish::finish(pass, name, node, entry, failure).await,
+    match reconcile
+        .timeouts(name, entry.step)
+        .apply(entry, wait, reconcile.now)
+    {
+        failure if failure.is_final() => {
+            finish::finish(reconcile, name, node, entry, failure).await
+        }
         wait => Ok(wait),
     }
 }
 
 async fn run_step(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     image: &Mutex<Option<ResolvedImage>>,
 ) -> Result<StepVerdict> {
     use StepVerdict::Own;
 
-    if let Some(skipped) = fallback::skip_if_uncordoned(pass, node, entry).await? {
+    if let Some(skipped) = fallback::skip_if_uncordoned(reconcile, node, entry).await? {
         return Ok(Own(skipped));
     }
     let verdict = match entry.step {
         None | Some(NodeStep::Preflight) => {
-            let outcome = preflight::preflight(pass, node, entry, image).await?;
+            let outcome = preflight::preflight(reconcile, node, entry, image).await?;
             Own(fallback::await_fallback(node, outcome))
         }
-        Some(NodeStep::Waiting) => Own(preflight::waiting(pass, node, entry)),
-        Some(NodeStep::Draining) => disruption::draining(pass, node, entry).await?,
-        Some(NodeStep::Starting) => Own(command::starting(pass, node, entry).await?),
-        Some(NodeStep::Running) => Own(command::running(pass, node, entry).await?),
-        Some(NodeStep::AwaitingReboot) => Own(reboot::awaiting_reboot(pass, node, entry).await?),
-        Some(NodeStep::Rebooting) => Own(reboot::rebooting(pass, node, entry).await?),
-        Some(NodeStep::Verifying) => Own(verify::verifying(pass, node, entry).await?),
-        Some(NodeStep::Soaking) if verify::has_expired(pass, node, entry).await? => {
+        Some(NodeStep::Waiting) => Own(preflight::waiting(reconcile, node, entry)),
+        Some(NodeStep::Draining) => disruption::draining(reconcile, node, entry).await?,
+        Some(NodeStep::Starting) => Own(command::starting(reconcile, node, entry).await?),
+        Some(NodeStep::Running) => Own(command::running(reconcile, node, entry).await?),
+        Some(NodeStep::AwaitingReboot) => {
+            Own(reboot::awaiting_reboot(reconcile, node, entry).await?)
+        }
+        Some(NodeStep::Rebooting) => Own(reboot::rebooting(reconcile, node, entry).await?),
+        Some(NodeStep::Verifying) => Own(verify::verifying(reconcile, node, entry).await?),
+        Some(NodeStep::Soaking) if verify::has_expired(reconcile, node, entry).await? => {
             entry.internal.soak = None;
             Own(StepOutcome::Next(NodeStep::Verifying))
         }
         Some(NodeStep::Soaking) => {
-            soak::soaking(pass, node, entry, verify::verify_output(pass, node)).await?
+            soak::soaking(
+                reconcile,
+                node,
+                entry,
+                verify::verify_output(reconcile, node),
+            )
+            .await?
         }
     };
     match verdict {
         Own(success @ StepOutcome::Completed(_)) => {
-            verify::confirm(pass, node, entry, success).await.map(Own)
+            verify::confirm(reconcile, node, entry, success)
+                .await
+                .map(Own)
         }
         verdict => Ok(verdict),
     }
@@ -254,26 +278,26 @@ fn wait_if_rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutco
 /// A node that has not started may be down during a pause or outside the maintenance windows, and
 /// must not time out because of that.
 fn is_down_while_none_may_start(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
 ) -> bool {
-    !entry.is_in_progress() && !pass.closed_gates.is_empty() && !node.is_ready()
+    !entry.is_in_progress() && !reconcile.closed_gates.is_empty() && !node.is_ready()
 }
 
 /// Returns the Node with which the status entry started. If the cache does not have it, the API
 /// server has to confirm that it is gone.
 async fn find_node(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
 ) -> Result<Option<Arc<Node>>> {
-    if let Some(node) = pass.nodes.get(name)
+    if let Some(node) = reconcile.nodes.get(name)
         && claims::is_same_node(node, entry)
     {
         return Ok(Some(Arc::clone(node)));
     }
-    let node = claims::read_node(pass.context, name).await?;
+    let node = claims::read_node(reconcile.context, name).await?;
     Ok(node
         .filter(|node| claims::is_same_node(node, entry))
         .map(Arc::new))
@@ -284,15 +308,15 @@ async fn find_node(
 /// Deleting a Node does not remove its etcd member. So a control-plane node keeps its slot, and
 /// with it the lock of the control plane, until a replacement is Ready or the wait times out.
 async fn node_is_gone(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
 ) -> Result<StepOutcome> {
     // A machine that joins under the same name must not run the command.
-    command::end_unfinished_job(pass, name).await?;
-    if control_plane::is_serialized(&pass.node_op.spec, role(entry, None))
+    command::end_unfinished_job(reconcile, name).await?;
+    if control_plane::is_serialized(&reconcile.node_op.spec, role(entry, None))
         && entry.is_disrupted()
-        && !control_plane::has_replacement(&pass.nodes, name, entry)
+        && !control_plane::has_replacement(&reconcile.nodes, name, entry)
     {
         let message = format!(
             "Control-plane node {name} was deleted during its disruption, and counts as down \

@@ -12,16 +12,19 @@ use crate::observe::reconcile_context::ReconcileContext;
 ///
 /// A rejection in the Job controller would go unnoticed, and a rejected reboot Pod would be
 /// discovered only after the command has changed the node.
-pub(crate) async fn dry_run(pass: &ReconcileContext<'_>, node: &str) -> Result<Option<String>> {
-    let node_op = pass.node_op;
-    let requests = &pass.context.requests;
-    let settings = &pass.context.settings;
+pub(crate) async fn dry_run(
+    reconcile: &ReconcileContext<'_>,
+    node: &str,
+) -> Result<Option<String>> {
+    let node_op = reconcile.node_op;
+    let requests = &reconcile.context.requests;
+    let settings = &reconcile.context.settings;
     // The role, the boot ID and the deadline are only arguments, so they do not affect admission.
     let job = objects::job(node_op, node, NodeRole::Worker, settings, None);
     let mut pods = vec![objects::dry_run_pod(job)];
     if node_op.spec.reboot_on_success {
         let limit = RebootDeadline {
-            not_after: pass.now,
+            not_after: reconcile.now,
             seconds: 1,
         };
         pods.push(objects::reboot_pod(
@@ -33,7 +36,7 @@ pub(crate) async fn dry_run(pass: &ReconcileContext<'_>, node: &str) -> Result<O
             Ok(()) => {}
             // Admission comes before the check for an existing name.
             Err(error) if error.is(ErrorKind::Conflict) => {}
-            Err(error) => return explain_rejection(pass, "Pod", error).map(Some),
+            Err(error) => return explain_rejection(reconcile, "Pod", error).map(Some),
         }
     }
     Ok(None)
@@ -45,7 +48,7 @@ pub(crate) async fn dry_run(pass: &ReconcileContext<'_>, node: &str) -> Result<O
 ///
 /// Returns `error` itself if it is not a rejection, such as a timeout.
 pub(crate) fn explain_rejection(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     kind: &str,
     error: ApiError,
 ) -> Result<String> {
@@ -55,7 +58,7 @@ pub(crate) fn explain_rejection(
     if let Some(advice) = webhook::explain(code, message) {
         return Ok(advice);
     }
-    let namespace = &pass.owner.namespace;
+    let namespace = &reconcile.owner.namespace;
     match code {
         // The API server's message lists every violated control. That does not help, because the
         // Pods need these privileges.

@@ -36,14 +36,14 @@ pub(super) struct Acted {
 }
 
 /// Runs the steps of all unfinished nodes. An error on one node does not stop the others.
-pub(super) async fn act(pass: &ReconcileContext<'_>, mut entries: Entries) -> Result<Acted> {
-    let image = Mutex::new(image::recorded(pass.node_op).cloned());
+pub(super) async fn act(reconcile: &ReconcileContext<'_>, mut entries: Entries) -> Result<Acted> {
+    let image = Mutex::new(image::recorded(reconcile.node_op).cloned());
     let span = |name: &str| tracing::info_span!("node", node = name);
     let reconciles: Vec<_> = entries
         .iter()
         .filter(|(_, entry)| !entry.is_finished())
         .map(|(name, entry)| {
-            let update = reconcile_node(pass, name, entry, &image).instrument(span(name));
+            let update = reconcile_node(reconcile, name, entry, &image).instrument(span(name));
             join(ready(name.clone()), update)
         })
         .collect();
@@ -58,8 +58,8 @@ pub(super) async fn act(pass: &ReconcileContext<'_>, mut entries: Entries) -> Re
         let entry = match update {
             Ok(NodeUpdate::Entry(entry)) => Ok(entry),
             Ok(NodeUpdate::FailOthers(suspects, node)) => {
-                let result = fail_suspects(pass, suspects, &mut failed_suspects).await;
-                node.resume(pass, result)
+                let result = fail_suspects(reconcile, suspects, &mut failed_suspects).await;
+                node.resume(reconcile, result)
                     .instrument(span(&name))
                     .await
                     .map(Some)
@@ -75,7 +75,7 @@ pub(super) async fn act(pass: &ReconcileContext<'_>, mut entries: Entries) -> Re
             }
             Err(error) => {
                 tracing::warn!(node = name, %error, "failed to reconcile a node; retrying");
-                pass.context.metrics.reconciles.count_error(&error);
+                reconcile.context.metrics.reconciles.count_error(&error);
                 errors.insert(name, error);
             }
         }
@@ -83,7 +83,7 @@ pub(super) async fn act(pass: &ReconcileContext<'_>, mut entries: Entries) -> Re
     // A node that has just rebooted is verified again, and gets its result from that.
     failed_suspects.retain(|name, _| entries.get(name).is_none_or(NodeStatus::is_finished));
     entries.extend(failed_suspects);
-    uncordon_last_nodes(pass, &mut entries).await?;
+    uncordon_last_nodes(reconcile, &mut entries).await?;
     Ok(Acted {
         entries,
         errors,
@@ -93,7 +93,7 @@ pub(super) async fn act(pass: &ReconcileContext<'_>, mut entries: Entries) -> Re
 
 /// Records the selection in the status entries, and forgets nodes that will no longer start.
 pub(super) async fn apply_selection(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     selection: &Selection,
     entries: &mut Entries,
 ) -> Result<()> {
@@ -104,9 +104,15 @@ pub(super) async fn apply_selection(
         .map(|(name, _)| name)
         .collect();
     for name in forgotten {
-        cleanup::delete_node_pods(pass.context, pass.node_op, &name, FailedPods::Delete).await?;
+        cleanup::delete_node_pods(
+            reconcile.context,
+            reconcile.node_op,
+            &name,
+            FailedPods::Delete,
+        )
+        .await?;
     }
-    let first_step = if pass.node_op.spec.disrupts() {
+    let first_step = if reconcile.node_op.spec.disrupts() {
         NodeStep::Draining
     } else {
         NodeStep::Starting
@@ -117,19 +123,21 @@ pub(super) async fn apply_selection(
         .map(|name| (name, NodeStep::Preflight));
     let starts = selection.start.iter().map(|name| (name, first_step));
     for (name, step) in preflights.chain(starts) {
-        let node = pass.nodes.get(name);
+        let node = reconcile.nodes.get(name);
         let entry = entries.entry(name.clone()).or_insert_with(|| NodeStatus {
             role: node.map(|node| node.role()),
-            joined_later: node.is_some_and(|node| selection::has_joined_later(pass.node_op, node)),
-            ..new_entry(step, node.and_then(|node| node.uid()), pass.now)
+            joined_later: node
+                .is_some_and(|node| selection::has_joined_later(reconcile.node_op, node)),
+            ..new_entry(step, node.and_then(|node| node.uid()), reconcile.now)
         });
-        let timeouts = pass.timeouts(name, Some(step));
-        timeouts.record(entry, StepOutcome::Next(step), pass.now);
+        let timeouts = reconcile.timeouts(name, Some(step));
+        timeouts.record(entry, StepOutcome::Next(step), reconcile.now);
     }
     for (name, outcome) in &selection.results {
         let entry = entries.entry(name.clone()).or_default();
-        pass.timeouts(name, None)
-            .record(entry, outcome.clone(), pass.now);
+        reconcile
+            .timeouts(name, None)
+            .record(entry, outcome.clone(), reconcile.now);
     }
     Ok(())
 }

@@ -138,10 +138,10 @@ pub(super) async fn block(
 pub(super) async fn report_rejection(
     context: &Context,
     node_op: &NodeOp,
-    pass: Result<AfterPass>,
+    reconcile: Result<AfterPass>,
 ) -> Result<AfterPass> {
-    if let Some(why) = pass.as_ref().err().and_then(explain_error) {
+    if let Some(why) = reconcile.as_ref().err().and_then(explain_error) {
         block(context, node_op, Reason::ReconcileFailed, why).await?;
     }
-    pass
+    reconcile
 }

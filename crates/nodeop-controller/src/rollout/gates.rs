@@ -73,17 +73,17 @@ pub(crate) async fn closed_gates(
 /// Runs the checks that need API calls, and defers the nodes that fail them. Sends no request if no
 /// node would start anyway.
 pub(crate) async fn check_gates(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     view: &View<'_>,
     selection: &mut Selection,
     rollout: &mut RolloutStatus,
 ) -> Result<()> {
-    let context = pass.context;
-    let spec = &pass.node_op.spec;
+    let context = reconcile.context;
+    let spec = &reconcile.node_op.spec;
     let Some(first) = selection.start.first().or(selection.preflight.first()) else {
         return Ok(());
     };
-    if let Some(hold) = owning_upgrade::hold(context, pass.node_op).await? {
+    if let Some(hold) = owning_upgrade::hold(context, reconcile.node_op).await? {
         selection.defer_all(hold.blocker());
         return Ok(());
     }
@@ -93,9 +93,9 @@ pub(crate) async fn check_gates(
         selection.defer_all(Blocker::new(Reason::TooManyNodes, message));
         return Ok(());
     }
-    let status = pass.node_op.status.as_ref();
+    let status = reconcile.node_op.status.as_ref();
     if status.is_none_or(|status| status.start_time.is_none())
-        && let Some(why) = admission::dry_run(pass, first).await?
+        && let Some(why) = admission::dry_run(reconcile, first).await?
     {
         selection.defer_all(Blocker::new(Reason::PodRejected, why));
         return Ok(());
@@ -110,12 +110,12 @@ pub(crate) async fn check_gates(
     };
     if let Some(unhealthy) = unhealthy {
         if unhealthy.reason == Reason::HealthCheck && spec.disrupts() {
-            *selection = select_repairs(view, &recovered_nodes(pass).await?);
+            *selection = select_repairs(view, &recovered_nodes(reconcile).await?);
         } else {
             selection.defer_all(unhealthy.clone());
         }
         // Outside a window, a failing check holds up nothing and must not raise an alert.
-        selection.blocker = Some(pass.closed_gates.first().cloned().unwrap_or(unhealthy));
+        selection.blocker = Some(reconcile.closed_gates.first().cloned().unwrap_or(unhealthy));
     }
     if selection.start.is_empty() {
         return Ok(());
@@ -124,7 +124,7 @@ pub(crate) async fn check_gates(
         && rollout.before_first_node != Some(PreRolloutJobState::Succeeded)
         && (rollout.before_first_node.is_some()
             || !view.entries.values().any(NodeStatus::has_started))
-        && let Some(blocker) = follow_pre_rollout_job(pass, &before.cron_job, rollout).await?
+        && let Some(blocker) = follow_pre_rollout_job(reconcile, &before.cron_job, rollout).await?
     {
         if rollout.before_first_node == Some(PreRolloutJobState::Failed) {
             selection.preflight.clear();
@@ -133,11 +133,11 @@ pub(crate) async fn check_gates(
         selection.defer(|_| true, blocker);
     }
     let is_serialized = |name: &String| {
-        let node = pass.nodes.get(name);
+        let node = reconcile.nodes.get(name);
         node.is_some_and(|node| control_plane::is_serialized(spec, node.role()))
     };
     if selection.start.iter().any(is_serialized)
-        && let Some(other) = control_plane::other_lock_holder(context, pass.node_op).await?
+        && let Some(other) = control_plane::other_lock_holder(context, reconcile.node_op).await?
     {
         let message = format!("Waiting for NodeOp {other}, which works on a control-plane node.");
         let blocker = Blocker::new(Reason::ControlPlaneBusy, message);
@@ -149,20 +149,20 @@ pub(crate) async fn check_gates(
 /// Creates the Job of `spec.beforeFirstNode` and records its state. Returns why nodes have to wait.
 /// Its name follows from the operation, so there is never a second one.
 async fn follow_pre_rollout_job(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     cron_job: &str,
     rollout: &mut RolloutStatus,
 ) -> Result<Option<Blocker>> {
-    let requests = &pass.context.requests;
-    let namespace = &pass.owner.namespace;
-    let name = pre_rollout_job_name(pass.node_op);
-    let found = match pass.context.job(pass.node_op, &name) {
+    let requests = &reconcile.context.requests;
+    let namespace = &reconcile.owner.namespace;
+    let name = pre_rollout_job_name(reconcile.node_op);
+    let found = match reconcile.context.job(reconcile.node_op, &name) {
         Some(cached) => Some((*cached).clone()),
         // The cache may lag, so only the API server can confirm that the Job does not exist.
         None => requests.get_in::<Job>(namespace, &name).await?,
     };
     if let Some(job) = &found
-        && !is_controlled_by(job, pass.node_op)
+        && !is_controlled_by(job, reconcile.node_op)
     {
         let message = format!(
             "Job {name} has the name that spec.beforeFirstNode needs, but does not belong to \
@@ -188,7 +188,7 @@ async fn follow_pre_rollout_job(
         {
             Some("was deleted before its result was seen".to_owned())
         }
-        None => match create_pre_rollout_job(pass, cron_job).await? {
+        None => match create_pre_rollout_job(reconcile, cron_job).await? {
             Some(why) => return Ok(Some(Blocker::new(Reason::BeforeFirstNodeFailed, why))),
             None => None,
         },
@@ -207,17 +207,17 @@ async fn follow_pre_rollout_job(
 
 /// Returns why the Job cannot be created, if it cannot.
 async fn create_pre_rollout_job(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     cron_job: &str,
 ) -> Result<Option<String>> {
-    let Some(template) = read_cron_job(pass, cron_job).await? else {
-        return Ok(Some(missing_cron_job(pass, cron_job)));
+    let Some(template) = read_cron_job(reconcile, cron_job).await? else {
+        return Ok(Some(missing_cron_job(reconcile, cron_job)));
     };
-    let job = pre_rollout_job(pass.node_op, template);
-    let Creation::Failed(error) = pass.context.requests.create::<Job>(&job).await? else {
+    let job = pre_rollout_job(reconcile.node_op, template);
+    let Creation::Failed(error) = reconcile.context.requests.create::<Job>(&job).await? else {
         return Ok(None);
     };
-    let why = explain_rejection(pass, "Job", error)?;
+    let why = explain_rejection(reconcile, "Job", error)?;
     Ok(Some(format!(
         "CronJob {cron_job} comes before the first node. {why}"
     )))
@@ -225,19 +225,20 @@ async fn create_pre_rollout_job(
 
 /// Reads a `CronJob` in the operation's namespace.
 pub(crate) async fn read_cron_job(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
 ) -> Result<Option<CronJob>> {
-    pass.context
+    reconcile
+        .context
         .requests
-        .get_in(&pass.owner.namespace, name)
+        .get_in(&reconcile.owner.namespace, name)
         .await
 }
 
 /// Returns the message about a `CronJob` that does not exist.
-pub(crate) fn missing_cron_job(pass: &ReconcileContext<'_>, name: &str) -> String {
+pub(crate) fn missing_cron_job(reconcile: &ReconcileContext<'_>, name: &str) -> String {
     format!(
         "There is no CronJob {name} in namespace {}. Create it, or correct spec.beforeFirstNode.",
-        pass.owner.namespace
+        reconcile.owner.namespace
     )
 }

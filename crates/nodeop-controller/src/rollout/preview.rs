@@ -45,48 +45,48 @@ const MAX_AGE: SignedDuration = SignedDuration::from_mins(1);
 
 /// Returns the preview for the status. Only a paused operation that has not started has one.
 pub(crate) async fn refresh(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     view: &View<'_>,
 ) -> Result<Option<Preview>> {
-    let status = pass.node_op.status.as_ref();
-    if !pass.node_op.spec.paused || status.is_some_and(|status| status.start_time.is_some()) {
+    let status = reconcile.node_op.status.as_ref();
+    if !reconcile.node_op.spec.paused || status.is_some_and(|status| status.start_time.is_some()) {
         return Ok(None);
     }
     let status =
-        status.filter(|status| status.observed_generation == pass.node_op.metadata.generation);
+        status.filter(|status| status.observed_generation == reconcile.node_op.metadata.generation);
     let is_recent = |preview: &&Preview| {
         let time = preview.time.as_ref();
-        time.is_some_and(|time| pass.now.duration_since(time.0) < MAX_AGE)
+        time.is_some_and(|time| reconcile.now.duration_since(time.0) < MAX_AGE)
     };
     match status
         .and_then(|status| status.preview.as_ref())
         .filter(is_recent)
     {
         Some(recent) => Ok(Some(recent.clone())),
-        None => preview(pass, view).await.map(Some),
+        None => preview(reconcile, view).await.map(Some),
     }
 }
 
-async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
+async fn preview(reconcile: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
     let selected = selected(view);
     let mut blockers =
-        operation_blockers(pass, selected.first().map(|(name, _)| name.as_str())).await?;
+        operation_blockers(reconcile, selected.first().map(|(name, _)| name.as_str())).await?;
     if let Some((_, first)) = selected.first()
-        && let Some(shortfall) = shortfall::holding_back(pass, first, |_| true).await?
+        && let Some(shortfall) = shortfall::holding_back(reconcile, first, |_| true).await?
     {
         blockers.push(blocker(
             NodeReason::ReplicasMissing.into(),
             shortfall.cause(),
         ));
     }
-    let mut warnings = cluster_warnings(pass);
+    let mut warnings = cluster_warnings(reconcile);
     let unexamined = unexamined::names(&view.node_op.spec, view.selector, view.nodes);
     if let Some(message) = unexamined::explanation(&unexamined) {
         warnings.push(blocker(Reason::NodesNotExamined.as_str(), message));
     }
     let mut blocked = BTreeSet::new();
     for (name, node) in &selected {
-        if pass.node_op.spec.reboot_on_success
+        if reconcile.node_op.spec.reboot_on_success
             && let Some(next_boot) = NextBoot::from_node(node)
         {
             warnings.push(PreviewBlocker {
@@ -103,10 +103,10 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
             list.push(PreviewBlocker::on_node(name, reason, message));
         }
     }
-    let pods = pod_findings(pass, &selected).await?;
+    let pods = pod_findings(reconcile, &selected).await?;
     blockers.extend(pods.blockers);
-    warnings.extend(cordoned_by_administrator(pass, &selected));
-    warnings.extend(without_ready_pod(pass, pods.interrupted, pods.evicted).await?);
+    warnings.extend(cordoned_by_administrator(reconcile, &selected));
+    warnings.extend(without_ready_pod(reconcile, pods.interrupted, pods.evicted).await?);
     warnings.extend(pods.warnings);
     let blocker_count = signed(blockers.len());
     let warning_count = signed(warnings.len());
@@ -130,7 +130,7 @@ async fn preview(pass: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview
     ];
     groups.retain(|group| group.nodes > 0);
     Ok(Preview {
-        time: Some(Time(pass.now)),
+        time: Some(Time(reconcile.now)),
         nodes: signed(selected.len()),
         groups,
         blocker_count,
@@ -151,34 +151,34 @@ fn blocker(reason: &str, message: String) -> PreviewBlocker {
 
 /// Returns what would keep all nodes from starting.
 async fn operation_blockers(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     first_node: Option<&str>,
 ) -> Result<Vec<PreviewBlocker>> {
-    let spec = &pass.node_op.spec;
-    let mut found: Vec<PreviewBlocker> = pass
+    let spec = &reconcile.node_op.spec;
+    let mut found: Vec<PreviewBlocker> = reconcile
         .closed_gates
         .iter()
         .filter(|gate| gate.reason != Reason::Paused)
         .map(|gate| blocker(gate.reason.as_str(), gate.message.clone()))
         .collect();
     if let Some(node) = first_node
-        && let Some(why) = admission::dry_run(pass, node).await?
+        && let Some(why) = admission::dry_run(reconcile, node).await?
     {
         found.push(blocker(Reason::PodRejected.as_str(), why));
     }
     if let Some(before) = &spec.rollout.before_first_node
-        && gates::read_cron_job(pass, &before.cron_job)
+        && gates::read_cron_job(reconcile, &before.cron_job)
             .await?
             .is_none()
     {
-        let why = gates::missing_cron_job(pass, &before.cron_job);
+        let why = gates::missing_cron_job(reconcile, &before.cron_job);
         found.push(blocker(Reason::BeforeFirstNodeFailed.as_str(), why));
     }
     let checks = &spec.rollout.health_checks;
-    match pass
+    match reconcile
         .context
         .health
-        .result(&pass.context.requests, checks)
+        .result(&reconcile.context.requests, checks)
         .await
     {
         Health::Passed => {}
@@ -192,15 +192,15 @@ async fn operation_blockers(
 }
 
 /// Returns what is worth knowing about the whole cluster.
-fn cluster_warnings(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
-    let spec = &pass.node_op.spec;
+fn cluster_warnings(reconcile: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
+    let spec = &reconcile.node_op.spec;
     let mut found = Vec::new();
     if spec.disrupts()
-        && let Some(message) = other_nodes_not_ready(&pass.nodes, None)
+        && let Some(message) = other_nodes_not_ready(&reconcile.nodes, None)
     {
         found.push(blocker(NodeReason::OtherNodesNotReady.into(), message));
     }
-    let ignored = Vec::from_iter(&pass.context.ignored_namespaces);
+    let ignored = Vec::from_iter(&reconcile.context.ignored_namespaces);
     if !ignored.is_empty() && (spec.drains() || spec.reboot_on_success) {
         let message = format!(
             "The operator ignores the workloads in these namespaces: {}. They cannot fail a node, \
@@ -209,12 +209,12 @@ fn cluster_warnings(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
         );
         found.push(blocker(NodeReason::WorkloadsNotReady.into(), message));
     }
-    let control_plane = pass
+    let control_plane = reconcile
         .nodes
         .values()
         .filter(|node| node.is_control_plane())
         .count();
-    if control_plane == 0 && pass.node_op.purpose().is_part_of_upgrade() {
+    if control_plane == 0 && reconcile.node_op.purpose().is_part_of_upgrade() {
         let message = "The control plane has no Node, so it is not upgraded. Unless it is hosted, \
              upgrade its machines first.";
         found.push(blocker(
@@ -235,7 +235,7 @@ fn cluster_warnings(pass: &ReconcileContext<'_>) -> Vec<PreviewBlocker> {
 
 /// Returns the warning that nodes are rebooted although an administrator has cordoned them.
 fn cordoned_by_administrator(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     selected: &[(&String, &Node)],
 ) -> Option<PreviewBlocker> {
     let names: Vec<&String> = selected
@@ -245,7 +245,7 @@ fn cordoned_by_administrator(
         })
         .map(|(name, _)| *name)
         .collect();
-    if names.is_empty() || !pass.node_op.spec.reboot_on_success {
+    if names.is_empty() || !reconcile.node_op.spec.reboot_on_success {
         return None;
     }
     let message = format!(
@@ -323,15 +323,15 @@ fn add_workloads<'a>(all: &mut BTreeMap<Workload, OnNode<'a>>, node: &'a str, co
 }
 
 async fn pod_findings<'a>(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     selected: &[(&'a String, &Node)],
 ) -> Result<PodFindings<'a>> {
-    let context = pass.context;
+    let context = reconcile.context;
     let mut found = PodFindings::default();
     let mut has_tried_eviction = false;
     // One node at a time, so that memory does not grow with the Pods of the cluster.
     for (name, node) in selected {
-        let staying = match drain::plan(pass, node, None).await? {
+        let staying = match drain::plan(reconcile, node, None).await? {
             Some(plan) => {
                 if !has_tried_eviction && let Some(result) = plan.dry_run(context).await {
                     has_tried_eviction = true;
@@ -349,7 +349,7 @@ async fn pod_findings<'a>(
                     .warnings
                     .extend(wait.map(|wait| on_node(NodeReason::Draining, wait)));
                 let staying = plan.staying_ready().clone();
-                if pass.node_op.spec.reboot_on_success {
+                if reconcile.node_op.spec.reboot_on_success {
                     add_workloads(&mut found.evicted, name, plan.evicted_ready());
                 }
                 let current = plan.current_blocker();
@@ -360,8 +360,8 @@ async fn pod_findings<'a>(
                     .extend(blocker.map(|(reason, message)| on_node(reason, message)));
                 staying
             }
-            None if pass.node_op.spec.reboot_on_success => {
-                ready_on_node(context, node, SETTLE_TIME, pass.now).await?
+            None if reconcile.node_op.spec.reboot_on_success => {
+                ready_on_node(context, node, SETTLE_TIME, reconcile.now).await?
             }
             None => break,
         };
@@ -383,11 +383,11 @@ fn missing_permission(error: &ApiError) -> Option<PreviewBlocker> {
 /// Returns warnings about the workloads that will have no Ready Pod for a while: all their Ready
 /// Pods are on one node and cannot leave it, or they have a single replica that has to move.
 async fn without_ready_pod<'a>(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     mut interrupted: BTreeMap<Workload, OnNode<'a>>,
     mut evicted: BTreeMap<Workload, OnNode<'a>>,
 ) -> Result<Vec<PreviewBlocker>> {
-    let own_namespace = &pass.context.requests.lease_namespace;
+    let own_namespace = &reconcile.context.requests.lease_namespace;
     for found in [&mut interrupted, &mut evicted] {
         found.retain(|workload, _| {
             workload.namespace != *own_namespace
@@ -397,14 +397,14 @@ async fn without_ready_pod<'a>(
         });
     }
     let candidates = interrupted.keys().chain(evicted.keys()).cloned().collect();
-    let totals = ready_in_cluster(pass.context, candidates).await?;
+    let totals = ready_in_cluster(reconcile.context, candidates).await?;
     for found in [&mut interrupted, &mut evicted] {
         found.retain(|workload, (_, ready)| totals.get(workload) <= Some(&*ready));
     }
     // If the Pod template names the node, the replacement of an evicted Pod returns to it. Only the
     // workload's own object shows that.
     for (workload, &(node, ready)) in evicted.iter().take(MAX_OWNERS_READ) {
-        if let Desired::Pods(_, spec) = desired(pass.context, workload).await?
+        if let Desired::Pods(_, spec) = desired(reconcile.context, workload).await?
             && spec.node_name.as_deref() == Some(node)
         {
             interrupted.insert(workload.clone(), (node, ready));

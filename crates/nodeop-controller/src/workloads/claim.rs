@@ -27,25 +27,25 @@ const MAX_ADDONS: usize = 200;
 
 /// Adds the node's workloads to `record`, which so far has only the facts from the drain's plan.
 pub(crate) async fn record(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     mut record: RecordedWorkloads,
 ) -> Result<RecordedWorkloads> {
-    let spec = &pass.node_op.spec;
+    let spec = &reconcile.node_op.spec;
     if spec.rollout.workload_timeout() == 0 {
         let earlier = RecordedWorkloads::from_node(node);
         return Ok(record.with_short_of(&earlier).bounded());
     }
-    let earlier = inheritance(node, spec.rollout.workload_timeout(), pass.now);
+    let earlier = inheritance(node, spec.rollout.workload_timeout(), reconcile.now);
     if spec.reboot_on_success || spec.drains() {
-        let others: Vec<RecordedWorkloads> = pass
+        let others: Vec<RecordedWorkloads> = reconcile
             .nodes
             .values()
-            .filter(|other| is_in_progress(pass, other))
+            .filter(|other| is_in_progress(reconcile, other))
             .map(|other| RecordedWorkloads::from_node(other))
             .collect();
         // A replacement that Kubernetes has created late has yet to test the image.
-        let late: Vec<RecordedWorkloads> = pass
+        let late: Vec<RecordedWorkloads> = reconcile
             .nodes
             .values()
             .map(|any| RecordedWorkloads::from_node(any).expecting_unreplaced())
@@ -60,13 +60,14 @@ pub(crate) async fn record(
                 .chain([&earlier])
                 .any(|other| other.ready.contains_key(workload) && !other.was_unready(pod))
         };
-        record.ready = ready_on_node(pass.context, node, min_ready(spec), pass.now).await?;
+        record.ready =
+            ready_on_node(reconcile.context, node, min_ready(spec), reconcile.now).await?;
         // Ignored workloads must not take the room of the others.
         record
             .ready
-            .retain(|workload, _| !is_ignored(pass.context, workload));
+            .retain(|workload, _| !is_ignored(reconcile.context, workload));
         record = record.bounded();
-        count_in_cluster(pass, node, &mut record, is_awaited).await?;
+        count_in_cluster(reconcile, node, &mut record, is_awaited).await?;
         for other in &others {
             record.align_with(other);
         }
@@ -110,11 +111,11 @@ fn inheritance(node: &Node, timeout_seconds: i32, now: Timestamp) -> RecordedWor
 /// Returns `true` if an operation is working on the node. The cache may still show the claim of the
 /// node that has just completed. Its counts would then pass from each node to the next, even for a
 /// workload that has scaled down since.
-fn is_in_progress(pass: &ReconcileContext<'_>, node: &Node) -> bool {
-    let has_result = pass
+fn is_in_progress(reconcile: &ReconcileContext<'_>, node: &Node) -> bool {
+    let has_result = reconcile
         .recorded_entry(name(node))
         .is_some_and(NodeStatus::is_finished);
-    claimed_by(node).is_some_and(|claimant| claimant != pass.owner || !has_result)
+    claimed_by(node).is_some_and(|claimant| claimant != reconcile.owner || !has_result)
 }
 
 /// Returns `true` if the node waits for the addons wherever their Pods run. The first control-plane
@@ -127,13 +128,13 @@ pub(super) fn waits_for_addons(node_op: &NodeOp, node: &Node) -> bool {
 /// Replaces the node's counts with cluster-wide counts, and adds the addons and the Pods that are
 /// already unready. Sends one list request for each namespace.
 async fn count_in_cluster(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     record: &mut RecordedWorkloads,
     is_awaited: impl Fn(&Workload, &Pod) -> bool,
 ) -> Result<()> {
-    let with_addons = waits_for_addons(pass.node_op, node);
-    let soak = min_ready(&pass.node_op.spec);
+    let with_addons = waits_for_addons(reconcile.node_op, node);
+    let soak = min_ready(&reconcile.node_op.spec);
     let mut totals: ReadyCounts = record
         .without_daemon_sets()
         .ready
@@ -155,10 +156,11 @@ async fn count_in_cluster(
             // A crash of an addon's Pod fails this node wherever the Pod runs, so an unstable Pod
             // is recorded as already unready.
             let is_unstable = is_addon
-                && (may_be_between_crashes(pod, soak, pass.now) || is_crash_looping(pod, pass.now));
+                && (may_be_between_crashes(pod, soak, reconcile.now)
+                    || is_crash_looping(pod, reconcile.now));
             // The waits would never accept a crash loop, so they must not expect its Pod either.
-            let host = pod.node_name().and_then(|host| pass.nodes.get(host));
-            let is_crashing = may_crash_again(pod, host.map(AsRef::as_ref), pass.now);
+            let host = pod.node_name().and_then(|host| reconcile.nodes.get(host));
+            let is_crashing = may_crash_again(pod, host.map(AsRef::as_ref), reconcile.now);
             if !pod.is_available() || is_unstable || is_crashing {
                 if pod.node_name().is_some()
                     && !is_awaited(&workload, pod)
@@ -172,7 +174,7 @@ async fn count_in_cluster(
                 *addons.entry(workload).or_default() += 1;
             }
         };
-        visit_pods(pass.context, Scope::Namespace(namespace), count).await?;
+        visit_pods(reconcile.context, Scope::Namespace(namespace), count).await?;
     }
     record.ready.extend(totals.into_iter().chain(addons));
     Ok(())

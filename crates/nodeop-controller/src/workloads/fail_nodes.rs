@@ -104,7 +104,7 @@ pub(super) fn suspects(
 /// Fails the suspects, and adds their entries to `failed`, the upgraded nodes that this pass has
 /// failed so far. They stay there even if a later request fails.
 pub(crate) async fn fail_suspects(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     suspects: Vec<Suspect>,
     failed: &mut BTreeMap<String, NodeStatus>,
 ) -> Result<()> {
@@ -119,21 +119,21 @@ pub(crate) async fn fail_suspects(
         if failed.len() >= MAX_FAILED_UPGRADED_NODES {
             break;
         }
-        let mut entry = completed_entry(pass, &name).await?;
+        let mut entry = completed_entry(reconcile, &name).await?;
         // Write the Node first: once the status says `Failed`, no reconcile would retry this.
-        let Some(node) = add_to_record(pass, &name, workloads).await? else {
+        let Some(node) = add_to_record(reconcile, &name, workloads).await? else {
             continue;
         };
-        marks::set_after_success(pass.context, pass.node_op, &node).await?;
+        marks::set_after_success(reconcile.context, reconcile.node_op, &node).await?;
 
         let state = if node.is_cordoned() {
             "The node was left cordoned"
         } else {
             "The node is schedulable"
         };
-        let next_step = next_step(pass.node_op, &name, &entry, about_pod);
+        let next_step = next_step(reconcile.node_op, &name, &entry, about_pod);
         let message = sentences([&cause, state, &next_step]);
-        if pass.node_op.purpose().boots_new_image() {
+        if reconcile.node_op.purpose().boots_new_image() {
             entry.internal.failure = Some(entry::failure(&cause));
         }
         entry.state = Some(NodeState::Unverified);
@@ -144,8 +144,8 @@ pub(crate) async fn fail_suspects(
         entry::apply(
             &mut entry,
             StepOutcome::failed(WORKLOADS_NOT_READY, message),
-            pass.node_op.purpose(),
-            pass.now,
+            reconcile.node_op.purpose(),
+            reconcile.now,
         );
         failed.insert(name, entry);
     }
@@ -155,27 +155,27 @@ pub(crate) async fn fail_suspects(
 /// Makes the next reboot or verification of another node wait for these workloads too. Returns that
 /// Node, unless it is gone or an operation has claimed it.
 pub(super) async fn add_to_record(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     record: RecordedWorkloads,
 ) -> Result<Option<Node>> {
-    let node = claims::read_node(pass.context, name).await?;
+    let node = claims::read_node(reconcile.context, name).await?;
     let Some(node) = node.filter(|node| claimed_by(node).is_none()) else {
         return Ok(None);
     };
     let mut record = record.assume_short();
     record.inherit(RecordedWorkloads::from_node(&node));
-    marks::set_record(pass.context, &node, record.bounded().to_annotation()).await?;
+    marks::set_record(reconcile.context, &node, record.bounded().to_annotation()).await?;
     Ok(Some(node))
 }
 
 /// Returns the entry of an upgraded node. If an earlier NodeOp upgraded the node, the entry comes
 /// from the status of the NodeOpUpgrade.
-async fn completed_entry(pass: &ReconcileContext<'_>, name: &str) -> Result<NodeStatus> {
-    if let Some(entry) = pass.recorded_entry(name) {
+async fn completed_entry(reconcile: &ReconcileContext<'_>, name: &str) -> Result<NodeStatus> {
+    if let Some(entry) = reconcile.recorded_entry(name) {
         return Ok(entry.clone());
     }
-    let earlier = owning_upgrade::read(pass.context, pass.node_op)
+    let earlier = owning_upgrade::read(reconcile.context, reconcile.node_op)
         .await?
         .and_then(|upgrade| upgrade.status?.node_statuses.remove(name))
         .unwrap_or_default();

@@ -16,16 +16,19 @@ use crate::annotations::repair::{has_cordon_of_failure, needs_repair};
 use crate::observe::reconcile_context::ReconcileContext;
 
 /// Returns `true` if failing health checks do not hold back the node.
-pub(crate) async fn skips_health_checks(pass: &ReconcileContext<'_>, node: &Node) -> Result<bool> {
-    Ok(needs_repair(&pass.node_op.spec, node) && !has_recovered(pass, node).await?)
+pub(crate) async fn skips_health_checks(
+    reconcile: &ReconcileContext<'_>,
+    node: &Node,
+) -> Result<bool> {
+    Ok(needs_repair(&reconcile.node_op.spec, node) && !has_recovered(reconcile, node).await?)
 }
 
 /// Returns the selected nodes that need repair, but do not skip the health checks.
-pub(crate) async fn recovered_nodes(pass: &ReconcileContext<'_>) -> Result<BTreeSet<String>> {
+pub(crate) async fn recovered_nodes(reconcile: &ReconcileContext<'_>) -> Result<BTreeSet<String>> {
     let mut recovered = BTreeSet::new();
-    for name in &pass.repairs {
-        if let Some(node) = pass.nodes.get(name)
-            && has_recovered(pass, node).await?
+    for name in &reconcile.repairs {
+        if let Some(node) = reconcile.nodes.get(name)
+            && has_recovered(reconcile, node).await?
         {
             recovered.insert(name.clone());
         }
@@ -35,11 +38,11 @@ pub(crate) async fn recovered_nodes(pass: &ReconcileContext<'_>) -> Result<BTree
 
 /// Returns `true` if a failed node is in service, and all its recorded workloads are back. If none
 /// were recorded, nothing shows that the damage has ended.
-async fn has_recovered(pass: &ReconcileContext<'_>, node: &Node) -> Result<bool> {
+async fn has_recovered(reconcile: &ReconcileContext<'_>, node: &Node) -> Result<bool> {
     let record = RecordedWorkloads::from_node(node);
     if has_cordon_of_failure(node) || record.ready.is_empty() {
         return Ok(false);
     }
-    let counts = count_workloads(pass, node, &record, &Runs::default(), |_| true).await?;
+    let counts = count_workloads(reconcile, node, &record, &Runs::default(), |_| true).await?;
     Ok(counts.missing_replicas.is_empty())
 }

@@ -18,18 +18,19 @@ use crate::state::reason::WaitReason;
 /// Returns [`StepOutcome::Wait`] if the cache has another node that has made one of these PDBs
 /// busy.
 pub(crate) fn cached_pdb_wait(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     pdbs: &BTreeSet<String>,
 ) -> Option<StepOutcome> {
-    pass.nodes
+    reconcile
+        .nodes
         .values()
         .find_map(|other| pdb_wait(node, other, pdbs))
 }
 
 /// Like [`cached_pdb_wait`], but reads the claimed Nodes from the API server.
 pub(crate) async fn live_pdb_wait(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     pdbs: &BTreeSet<String>,
 ) -> Result<Option<StepOutcome>> {
@@ -39,7 +40,7 @@ pub(crate) async fn live_pdb_wait(
         Ok(None)
     };
     let claimed = ListParams::default().labels(LABEL_OPERATION);
-    pass.context.list_filtered(&claimed, keep_none).await?;
+    reconcile.context.list_filtered(&claimed, keep_none).await?;
     Ok(wait)
 }
 

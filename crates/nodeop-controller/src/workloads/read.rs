@@ -122,13 +122,13 @@ pub(crate) async fn ready_in_cluster(
 /// the previous count. A workload's owner is read only if `matters` returns `true` for its missing
 /// replicas.
 pub(super) async fn count_workloads(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     record: &RecordedWorkloads,
     runs: &Runs,
     matters: impl Fn(&MissingReplicas) -> bool,
 ) -> Result<WorkloadCounts> {
-    let (workloads, runs) = count_each(pass, name(node), record, runs).await?;
+    let (workloads, runs) = count_each(reconcile, name(node), record, runs).await?;
     let mut counts = WorkloadCounts {
         runs,
         ..WorkloadCounts::default()
@@ -141,7 +141,7 @@ pub(super) async fn count_workloads(
         let is_checked =
             (candidate.pods.ready < recorded || may_hide_failure) && matters(&candidate);
         if is_checked {
-            let desired = desired(pass.context, &candidate.workload).await?;
+            let desired = desired(reconcile.context, &candidate.workload).await?;
             if matches!(desired, Desired::Unknown) && candidate.pods.existing() < recorded {
                 counts.may_grow = Some(candidate.workload.clone());
             }
@@ -163,11 +163,11 @@ pub(super) async fn count_workloads(
 
 /// Counts the Pods of each workload in `record`, without reading any owner.
 pub(crate) async fn count_pods(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &str,
     record: &RecordedWorkloads,
 ) -> Result<BTreeMap<Workload, PodCounts>> {
-    let (workloads, _) = count_each(pass, node, record, &Runs::default()).await?;
+    let (workloads, _) = count_each(reconcile, node, record, &Runs::default()).await?;
     Ok(workloads
         .into_iter()
         .map(|counted| (counted.workload, counted.pods))
@@ -176,7 +176,7 @@ pub(crate) async fn count_pods(
 
 /// Counts the matching Pods of a namespace together, whatever their workloads.
 pub(crate) async fn count_matching(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &str,
     namespace: &str,
     matches: impl Fn(&Workload, &Pod) -> bool,
@@ -184,16 +184,16 @@ pub(crate) async fn count_matching(
     let baseline = Baseline {
         record: &RecordedWorkloads::default(),
         runs: &Runs::default(),
-        nodes: &pass.nodes,
-        now: pass.now,
+        nodes: &reconcile.nodes,
+        now: reconcile.now,
     };
     let mut pods = PodCounts::default();
     let count = |workload: Workload, pod: &Pod| {
         if matches(&workload, pod) {
-            pods.add(pod, locate(pass, node, pod), baseline);
+            pods.add(pod, locate(reconcile, node, pod), baseline);
         }
     };
-    visit_pods(pass.context, Scope::Namespace(namespace), count).await?;
+    visit_pods(reconcile.context, Scope::Namespace(namespace), count).await?;
     Ok(pods)
 }
 
@@ -201,7 +201,7 @@ pub(crate) async fn count_matching(
 /// Ready Pods on the node. Sends one list request for the DaemonSets, and one for each namespace of
 /// the others.
 async fn count_each(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &str,
     record: &RecordedWorkloads,
     runs: &Runs,
@@ -209,7 +209,7 @@ async fn count_each(
     let mut scopes: BTreeMap<Scope<'_>, BTreeMap<&Workload, MissingReplicas>> = BTreeMap::new();
     for (workload, &expected) in &record.ready {
         // The record may be older than the setting, as in the retry of a failed node.
-        if is_ignored(pass.context, workload) {
+        if is_ignored(reconcile.context, workload) {
             continue;
         }
         let scope = if workload.is_daemon_set() {
@@ -227,38 +227,39 @@ async fn count_each(
     let baseline = Baseline {
         record,
         runs,
-        nodes: &pass.nodes,
-        now: pass.now,
+        nodes: &reconcile.nodes,
+        now: reconcile.now,
     };
     let mut counted = Vec::new();
     let mut current_runs = Runs::default();
     for (scope, mut workloads) in scopes {
         let count = |workload: Workload, pod: &Pod| {
             if let Some(workload) = workloads.get_mut(&workload) {
-                let location = locate(pass, node, pod);
+                let location = locate(reconcile, node, pod);
                 if location == Location::ThisNode && pod.is_available() {
                     current_runs.add(pod);
                 }
                 workload.pods.add(pod, location, baseline);
             }
         };
-        visit_pods(pass.context, scope, count).await?;
+        visit_pods(reconcile.context, scope, count).await?;
         counted.extend(workloads.into_values());
     }
     Ok((counted, current_runs))
 }
 
-fn locate(pass: &ReconcileContext<'_>, node: &str, pod: &Pod) -> Location {
+fn locate(reconcile: &ReconcileContext<'_>, node: &str, pod: &Pod) -> Location {
     let works = |host: &str| {
-        pass.nodes
+        reconcile
+            .nodes
             .get(host)
-            .is_some_and(|host| host.is_ready() && !needs_repair(&pass.node_op.spec, host))
+            .is_some_and(|host| host.is_ready() && !needs_repair(&reconcile.node_op.spec, host))
     };
     match pod.node_name() {
         None => Location::NoNode,
         Some(host) if host == node => Location::ThisNode,
-        Some(host) if pass.is_upgraded(host) => Location::UpgradedNode(host.to_owned()),
-        Some(host) if pass.is_losing_pods(host) => Location::DisruptedNode,
+        Some(host) if reconcile.is_upgraded(host) => Location::UpgradedNode(host.to_owned()),
+        Some(host) if reconcile.is_losing_pods(host) => Location::DisruptedNode,
         Some(host) if works(host) => Location::OtherNode,
         Some(_) => Location::UnavailableNode,
     }

@@ -32,21 +32,24 @@ pub(crate) enum Outcome {
 
 /// Returns `true` if the node waits for replacements. A node that needs repair does not wait,
 /// because the replacements may need what is broken on that node.
-pub(crate) fn are_awaited(pass: &ReconcileContext<'_>, node: &Node) -> bool {
-    let spec = &pass.node_op.spec;
+pub(crate) fn are_awaited(reconcile: &ReconcileContext<'_>, node: &Node) -> bool {
+    let spec = &reconcile.node_op.spec;
     spec.drains()
         && spec.rollout.workload_timeout() > 0
         && !needs_repair(spec, node)
-        && pass.nodes.keys().any(|name| pass.is_upgraded(name))
+        && reconcile
+            .nodes
+            .keys()
+            .any(|name| reconcile.is_upgraded(name))
 }
 
 /// Returns `true` if the drain has to keep its pinned Pods, which replacements may need to start.
 pub(crate) fn hold_second_wave(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
 ) -> bool {
-    are_awaited(pass, node)
+    are_awaited(reconcile, node)
         && !entry
             .internal
             .replacements
@@ -58,37 +61,37 @@ pub(crate) fn hold_second_wave(
 /// the wait, `node` must be read from the API server, because the cached Node may not have its
 /// [`RecordedWorkloads`] annotation yet.
 pub(crate) async fn advance(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     drain: DrainState,
 ) -> Result<Outcome> {
-    if !are_awaited(pass, node) {
+    if !are_awaited(reconcile, node) {
         entry.internal.replacements = None;
         return Ok(Outcome::Proceed);
     }
-    if let Some(message) = poll(pass, node, entry, drain).await? {
+    if let Some(message) = poll(reconcile, node, entry, drain).await? {
         return Ok(Outcome::Wait(message));
     }
     let record = RecordedWorkloads::from_node(node).without_daemon_sets();
-    let situation = situation(pass, &record, drain);
-    let wait = load(pass, node, entry).resume(&situation);
-    if !wait.needs_counts(pass.now) {
-        store(pass, node, entry, wait);
+    let situation = situation(reconcile, &record, drain);
+    let wait = load(reconcile, node, entry).resume(&situation);
+    if !wait.needs_counts(reconcile.now) {
+        store(reconcile, node, entry, wait);
         return Ok(Outcome::Proceed);
     }
-    let counts = count(pass, node, &record).await?;
+    let counts = count(reconcile, node, &record).await?;
     let timer = wait.timer;
     let (wait, action) = wait.next(&counts, &situation);
     log::verdict("replacements", &counts, timer, (&action).into());
-    store(pass, node, entry, wait);
+    store(reconcile, node, entry, wait);
     Ok(match action {
         ReplacementAction::Proceed => Outcome::Proceed,
         ReplacementAction::AwaitScheduling(workload) => Outcome::Wait(scheduling_message(workload)),
         ReplacementAction::AwaitReady(missing) => Outcome::Wait(starting_message(missing)),
         ReplacementAction::RepairFirst(other) => Outcome::YieldTo(other.to_owned()),
         ReplacementAction::FailUpgradedNodes(missing_replicas) => Outcome::Fail(
-            fail_nodes::suspects(pass.node_op, &record, &missing_replicas),
+            fail_nodes::suspects(reconcile.node_op, &record, &missing_replicas),
         ),
     })
 }
@@ -96,19 +99,19 @@ pub(crate) async fn advance(
 /// Counts only the workload that the node is waiting for. Returns the status message if that
 /// workload still keeps the node in its phase, and otherwise changes nothing.
 pub(crate) async fn poll(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     drain: DrainState,
 ) -> Result<Option<String>> {
     let record = RecordedWorkloads::from_node(node);
-    let situation = situation(pass, &record, drain);
-    let wait = load(pass, node, entry).resume(&situation);
-    if wait.state.waiting_for.is_none() || !are_awaited(pass, node) {
+    let situation = situation(reconcile, &record, drain);
+    let wait = load(reconcile, node, entry).resume(&situation);
+    if wait.state.waiting_for.is_none() || !are_awaited(reconcile, node) {
         return Ok(None);
     }
     let awaited = record.only_named(wait.state.waiting_for.as_deref());
-    let counts = count(pass, node, &awaited).await?;
+    let counts = count(reconcile, node, &awaited).await?;
     let (next, action) = wait.clone().next(&counts, &situation);
     let message = match action {
         _ if next.state.phase != wait.state.phase => return Ok(None),
@@ -119,49 +122,49 @@ pub(crate) async fn poll(
         | ReplacementAction::FailUpgradedNodes(_) => return Ok(None),
     };
     log::verdict("replacements", &counts, wait.timer, action.into());
-    store(pass, node, entry, next);
+    store(reconcile, node, entry, next);
     Ok(Some(message))
 }
 
 fn situation<'a>(
-    pass: &'a ReconcileContext<'_>,
+    reconcile: &'a ReconcileContext<'_>,
     record: &'a RecordedWorkloads,
     drain: DrainState,
 ) -> Situation<'a> {
     Situation {
         drain,
         protected: &record.protected,
-        out_of_service: pass
+        out_of_service: reconcile
             .recorded_entries()
             .filter(|other| other.step.is_some_and(NodeStep::is_out_of_service))
             .map(|other| other.internal.claim_time.clone())
             .collect(),
-        next_repair: pass.next_repair.as_deref(),
-        now: pass.now,
+        next_repair: reconcile.next_repair.as_deref(),
+        now: reconcile.now,
     }
 }
 
-fn load(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> Wait {
-    let timeouts = pass.timeouts(name(node), entry.step);
+fn load(reconcile: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> Wait {
+    let timeouts = reconcile.timeouts(name(node), entry.step);
     Wait {
         state: entry.internal.replacements.clone().unwrap_or_default(),
-        timer: WaitTimer::from_entry(&timeouts, entry, Timer::Replacements, pass.now),
+        timer: WaitTimer::from_entry(&timeouts, entry, Timer::Replacements, reconcile.now),
     }
 }
 
-fn store(pass: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus, wait: Wait) {
-    let timeouts = pass.timeouts(name(node), entry.step);
+fn store(reconcile: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus, wait: Wait) {
+    let timeouts = reconcile.timeouts(name(node), entry.step);
     let seconds = wait.timer.elapsed_seconds;
-    timeouts.set_elapsed(entry, Timer::Replacements, seconds, pass.now);
+    timeouts.set_elapsed(entry, Timer::Replacements, seconds, reconcile.now);
     entry.internal.replacements = Some(wait.state);
 }
 
 async fn count(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     record: &RecordedWorkloads,
 ) -> Result<WorkloadCounts> {
-    read::count_workloads(pass, node, record, &Runs::default(), Wait::matters).await
+    read::count_workloads(reconcile, node, record, &Runs::default(), Wait::matters).await
 }
 
 fn scheduling_message(workload: &Workload) -> String {

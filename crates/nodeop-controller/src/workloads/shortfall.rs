@@ -199,47 +199,51 @@ pub(crate) fn expected(node: &Node) -> ReadyCounts {
 }
 
 /// Returns `true` if missing Pods do not hold back the drain of this node. It may be their repair.
-fn is_exempt(pass: &ReconcileContext<'_>, node: &Node) -> bool {
-    pass.node_op.purpose().is_rollback() || needs_repair(&pass.node_op.spec, node)
+fn is_exempt(reconcile: &ReconcileContext<'_>, node: &Node) -> bool {
+    reconcile.node_op.purpose().is_rollback() || needs_repair(&reconcile.node_op.spec, node)
 }
 
 /// Returns the wait of a node that is about to be claimed, if any workload lacks a Pod. All nodes
 /// of a pass share one count.
 pub(crate) async fn wait_before_drain(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
 ) -> Result<Option<StepOutcome>> {
-    if is_exempt(pass, node) {
+    if is_exempt(reconcile, node) {
         return Ok(None);
     }
-    let count = || async { Ok(find(pass, node, |_| true).await?.map(Shortfall::wait)) };
-    pass.missing_replicas.get_or_try_init(count).await.cloned()
+    let count = || async { Ok(find(reconcile, node, |_| true).await?.map(Shortfall::wait)) };
+    reconcile
+        .missing_replicas
+        .get_or_try_init(count)
+        .await
+        .cloned()
 }
 
 /// Like [`find`], but returns `None` for a repair or a rollback.
 pub(crate) async fn holding_back(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     matters: impl Fn(&Workload) -> bool,
 ) -> Result<Option<Shortfall>> {
-    if is_exempt(pass, node) {
+    if is_exempt(reconcile, node) {
         return Ok(None);
     }
-    find(pass, node, matters).await
+    find(reconcile, node, matters).await
 }
 
 /// Returns a workload that `matters`, and that lacks a Pod according to the record of any node.
 /// `own` replaces its cached Node. Sends no request if no record has such a workload.
 pub(crate) async fn find(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     own: &Node,
     matters: impl Fn(&Workload) -> bool,
 ) -> Result<Option<Shortfall>> {
-    let spec = &pass.node_op.spec;
+    let spec = &reconcile.node_op.spec;
     if spec.rollout.workload_timeout() == 0 || !(spec.drains() || spec.reboot_on_success) {
         return Ok(None);
     }
-    let mut records: Vec<(&Node, ReadyCounts)> = pass
+    let mut records: Vec<(&Node, ReadyCounts)> = reconcile
         .nodes
         .values()
         .map(AsRef::as_ref)
@@ -255,7 +259,13 @@ pub(crate) async fn find(
     records.sort_by_key(|(node, _)| !is_in_progress(node));
 
     let has_fewer_pods = |replicas: &Replicas, count| replicas.usable() < count;
-    let counted = count(pass.context, &pass.nodes, &records, has_fewer_pods).await?;
+    let counted = count(
+        reconcile.context,
+        &reconcile.nodes,
+        &records,
+        has_fewer_pods,
+    )
+    .await?;
     let lacking = records
         .iter()
         .flat_map(|(node, counts)| counts.iter().map(move |count| (*node, count)))
@@ -275,7 +285,7 @@ pub(crate) async fn find(
         return Ok(None);
     };
     // With `watchNamespaces`, the controller may not list the Events of other namespaces.
-    let refusal = refusal(pass.context, &shortfall.workload)
+    let refusal = refusal(reconcile.context, &shortfall.workload)
         .await
         .inspect_err(|error| tracing::debug!(%error, "failed to read why a pod is missing"))
         .unwrap_or_default()

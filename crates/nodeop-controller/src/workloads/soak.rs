@@ -26,36 +26,40 @@ use crate::state::timeouts::{Timer, min_ready, restart_soak};
 
 /// Starts the wait for the workloads of a node that has passed its verification. Each boot gets the
 /// whole timeout. A node that keeps rebooting still times out, because its verifications add up.
-pub(crate) fn await_workloads(pass: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus) {
-    let timeouts = pass.timeouts(name(node), entry.step);
-    timeouts.set_elapsed(entry, Timer::Workloads, 0, pass.now);
+pub(crate) fn await_workloads(
+    reconcile: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) {
+    let timeouts = reconcile.timeouts(name(node), entry.step);
+    timeouts.set_elapsed(entry, Timer::Workloads, 0, reconcile.now);
     entry.internal.workloads = Some(WorkloadWait::default());
 }
 
 /// Uncordons the node, and waits until it and its workloads have been Ready for `minReadySeconds`
 /// without interruption.
 pub(crate) async fn soaking(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     verify_output: String,
 ) -> Result<StepVerdict> {
-    let spec = &pass.node_op.spec;
+    let spec = &reconcile.node_op.spec;
     let is_first =
         entry.internal.soak.is_none() && entry.reason != Some(NodeReason::WorkloadsNotReady);
     if spec.disrupts() && (is_first || cordoned_by(node).is_some()) {
-        claims::uncordon(pass.context, name(node), &pass.owner).await?;
+        claims::uncordon(reconcile.context, name(node), &reconcile.owner).await?;
     }
     if spec.rollout.workload_timeout() == 0 {
         entry.internal.workloads = None;
     }
-    restart_after_outage(pass, node, entry);
+    restart_after_outage(reconcile, node, entry);
     if node.is_ready()
-        && let Some(verdict) = check_workloads(pass, node, entry).await?
+        && let Some(verdict) = check_workloads(reconcile, node, entry).await?
     {
         return Ok(verdict);
     }
-    let outcome = continue_soak(spec, node, entry, verify_output, pass.now);
+    let outcome = continue_soak(spec, node, entry, verify_output, reconcile.now);
     Ok(StepVerdict::Own(outcome))
 }
 
@@ -87,7 +91,7 @@ fn continue_soak(
 }
 
 /// Starts the soak again if the node has not been Ready all along.
-fn restart_after_outage(pass: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus) {
+fn restart_after_outage(reconcile: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus) {
     let has_recovered =
         node.is_ready() && !matches!(entry.reason, None | Some(NodeReason::WorkloadsNotReady));
     // The node's clock may be wrong, so its time is only compared with its own earlier value.
@@ -97,9 +101,9 @@ fn restart_after_outage(pass: &ReconcileContext<'_>, node: &Node, entry: &mut No
         .soak
         .take_if(|soak| has_recovered || soak.ready_transition_time != transition);
     if ended.is_some()
-        && let Some(wait) = load(pass, node, entry)
+        && let Some(wait) = load(reconcile, node, entry)
     {
-        store(pass, node, entry, wait.after_outage());
+        store(reconcile, node, entry, wait.after_outage());
     }
 }
 
@@ -109,40 +113,41 @@ fn restart_after_outage(pass: &ReconcileContext<'_>, node: &Node, entry: &mut No
 /// When a node becomes Ready, its Pods may still have their status from the previous boot. By this
 /// step the status is current, because the kubelet has since reported the verify Pod.
 async fn check_workloads(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<Option<StepVerdict>> {
-    let Some(wait) = load(pass, node, entry).filter(|wait| wait.needs_counts(pass.now)) else {
+    let Some(wait) = load(reconcile, node, entry).filter(|wait| wait.needs_counts(reconcile.now))
+    else {
         return Ok(None);
     };
     let record = RecordedWorkloads::from_node(node);
-    let situation = cluster(pass).situation(node, entry, &record);
+    let situation = cluster(reconcile).situation(node, entry, &record);
     let runs = Runs::from_status(&wait.state.runs);
     let matters = |missing: &MissingReplicas| wait.matters(missing, &situation);
 
     if wait.state.waiting_for.is_some() && !wait.timer.has_expired() {
         let awaited = record.only_named(wait.state.waiting_for.as_deref());
-        let counts = read::count_workloads(pass, node, &awaited, &runs, matters).await?;
+        let counts = read::count_workloads(reconcile, node, &awaited, &runs, matters).await?;
         let (next, action) = wait.clone().next(&counts, &situation);
         if let WorkloadAction::Wait(missing) = action {
             log::verdict("workloads", &counts, wait.timer, action.into());
-            store(pass, node, entry, next);
+            store(reconcile, node, entry, next);
             return Ok(Some(StepVerdict::Own(waiting_for(missing))));
         }
     }
-    let counts = read::count_workloads(pass, node, &record, &runs, matters).await?;
+    let counts = read::count_workloads(reconcile, node, &record, &runs, matters).await?;
     let timer = wait.timer;
     let (next, action) = wait.next(&counts, &situation);
     log::verdict("workloads", &counts, timer, (&action).into());
     let missing_replicas: Vec<&MissingReplicas> = counts.missing_replicas.iter().collect();
-    store(pass, node, entry, next);
-    act(pass, node, entry, &record, &missing_replicas, action).await
+    store(reconcile, node, entry, next);
+    act(reconcile, node, entry, &record, &missing_replicas, action).await
 }
 
 /// Returns what the action means for this node. `None` if the soak continues.
 async fn act(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     record: &RecordedWorkloads,
@@ -150,7 +155,7 @@ async fn act(
     action: WorkloadAction<'_>,
 ) -> Result<Option<StepVerdict>> {
     let fail_others = |outcome| {
-        let suspects = fail_nodes::suspects(pass.node_op, record, missing_replicas);
+        let suspects = fail_nodes::suspects(reconcile.node_op, record, missing_replicas);
         StepVerdict::FailOthers(suspects, Afterward::Continue(outcome))
     };
     let not_back = |entry: &mut NodeStatus, explanation: &str| {
@@ -168,12 +173,12 @@ async fn act(
         }
         WorkloadAction::Watch => return Ok(None),
         WorkloadAction::FailThisNode(evidence) => {
-            let failure = fail_nodes::failure(pass.node_op, name(node), entry, &evidence);
+            let failure = fail_nodes::failure(reconcile.node_op, name(node), entry, &evidence);
             fail_others(failure)
         }
         WorkloadAction::RepairFirst(other) => {
             let workloads = record.only(missing_replicas.iter().map(|missing| &missing.workload));
-            let heir = fail_nodes::add_to_record(pass, other, workloads).await?;
+            let heir = fail_nodes::add_to_record(reconcile, other, workloads).await?;
             if heir.is_none() {
                 return Ok(missing_replicas
                     .first()
@@ -192,10 +197,10 @@ async fn act(
                     .iter()
                     .any(|missing| missing.workload == *workload)
             };
-            let explanation = match shortfall::find(pass, node, is_missing).await? {
+            let explanation = match shortfall::find(reconcile, node, is_missing).await? {
                 Some(found) => found.why(),
                 // The Pods may be on a node that the failed upgrade has rebooted.
-                None if pass.node_op.purpose().is_rollback() => "Check their Pods.".to_owned(),
+                None if reconcile.node_op.purpose().is_rollback() => "Check their Pods.".to_owned(),
                 None => {
                     "Nothing points to a rebooted node as the cause. Check their Pods.".to_owned()
                 }
@@ -205,34 +210,34 @@ async fn act(
     }))
 }
 
-fn cluster<'a>(pass: &'a ReconcileContext<'_>) -> Cluster<'a> {
+fn cluster<'a>(reconcile: &'a ReconcileContext<'_>) -> Cluster<'a> {
     Cluster {
-        node_op: pass.node_op,
-        nodes: &pass.nodes,
-        repairs: &pass.repairs,
-        next_repair: pass.next_repair.as_deref(),
-        observed: &pass.observed,
-        now: pass.now,
+        node_op: reconcile.node_op,
+        nodes: &reconcile.nodes,
+        repairs: &reconcile.repairs,
+        next_repair: reconcile.next_repair.as_deref(),
+        observed: &reconcile.observed,
+        now: reconcile.now,
     }
 }
 
 /// Returns `None` if the node does not wait for workloads.
-fn load(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> Option<Wait> {
-    let timeouts = pass.timeouts(name(node), entry.step);
+fn load(reconcile: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> Option<Wait> {
+    let timeouts = reconcile.timeouts(name(node), entry.step);
     Some(Wait {
         state: entry.internal.workloads.clone()?,
-        timer: WaitTimer::from_entry(&timeouts, entry, Timer::Workloads, pass.now),
+        timer: WaitTimer::from_entry(&timeouts, entry, Timer::Workloads, reconcile.now),
         soak_start: entry.internal.soak.as_ref().map(|soak| soak.since.0),
     })
 }
 
-fn store(pass: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus, wait: Wait) {
+fn store(reconcile: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus, wait: Wait) {
     if wait.soak_start.is_none() && entry.internal.soak.take().is_some() {
-        restart_soak(entry, pass.now);
+        restart_soak(entry, reconcile.now);
     }
-    let timeouts = pass.timeouts(name(node), entry.step);
+    let timeouts = reconcile.timeouts(name(node), entry.step);
     let seconds = wait.timer.elapsed_seconds;
-    timeouts.set_elapsed(entry, Timer::Workloads, seconds, pass.now);
+    timeouts.set_elapsed(entry, Timer::Workloads, seconds, reconcile.now);
     entry.internal.workloads = Some(wait.state);
 }
 

@@ -25,7 +25,7 @@ async fn unmet_after(change: impl FnOnce(&World)) -> [Option<Unmet>; 2] {
     world.fill_caches();
     change(&world);
     let node_op: NodeOp = parse(&world.get(NODE_OP));
-    let pass = ReconcileContext {
+    let reconcile = ReconcileContext {
         context: world.context(),
         node_op: &node_op,
         owner: Owner::from_node_op(&node_op),
@@ -47,7 +47,10 @@ async fn unmet_after(change: impl FnOnce(&World)) -> [Option<Unmet>; 2] {
         missing_replicas: OnceCell::new(),
         now: world.now(),
     };
-    let unmet = async |action| match Box::pin(check(&pass, NODE, &entry, action)).await.unwrap() {
+    let unmet = async |action| match Box::pin(check(&reconcile, NODE, &entry, action))
+        .await
+        .unwrap()
+    {
         Check::Passed { .. } => None,
         Check::Failed(unmet) => Some(unmet),
     };

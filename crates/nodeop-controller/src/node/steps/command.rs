@@ -49,25 +49,25 @@ const ANNOTATION_SUCCEEDED: &str = "operator.kairos.io/command-succeeded";
 /// Creates the Job, if its preconditions still hold. Its name follows from the operation and the
 /// node, so there is never a second one.
 pub(super) async fn starting(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
-    let is_late = time_in_step(pass, entry).as_secs() >= JOB_CREATION_SECONDS;
-    if !is_late && !pass.is_replaced && !pass.is_window_closed() {
-        if pass.node_op.spec.disrupts() {
-            let check = preconditions::check(pass, &name, entry, NodeAction::Command).await?;
+    let is_late = time_in_step(reconcile, entry).as_secs() >= JOB_CREATION_SECONDS;
+    if !is_late && !reconcile.is_replaced && !reconcile.is_window_closed() {
+        if reconcile.node_op.spec.disrupts() {
+            let check = preconditions::check(reconcile, &name, entry, NodeAction::Command).await?;
             if let Check::Passed { node, .. } = check {
-                return create_job(pass, &node, entry).await;
+                return create_job(reconcile, &node, entry).await;
             }
-        } else if !pass.others.busy_nodes.contains_key(&name) {
-            return create_job(pass, node, entry).await;
+        } else if !reconcile.others.busy_nodes.contains_key(&name) {
+            return create_job(reconcile, node, entry).await;
         }
     }
 
     // The Job may have been created before a crash.
-    if let Some(job) = read_job(pass, &name).await? {
+    if let Some(job) = read_job(reconcile, &name).await? {
         entry.job_name = Some(job.name_any());
         return Ok(StepOutcome::Next(NodeStep::Running));
     }
@@ -80,34 +80,34 @@ pub(super) async fn starting(
         entry.state = Some(NodeState::Changed);
         let message = "The Job of the command was not seen for ten minutes, and may have expired.";
         Ok(StepOutcome::failed(FailureReason::JobDeleted, message))
-    } else if pass.is_replaced {
+    } else if reconcile.is_replaced {
         Ok(replaced("before its command started"))
-    } else if pass.node_op.spec.disrupts() {
+    } else if reconcile.node_op.spec.disrupts() {
         Ok(StepOutcome::Next(NodeStep::Draining))
     } else {
-        give_up_slot(pass, &name, entry, NodeStep::Waiting).await
+        give_up_slot(reconcile, &name, entry, NodeStep::Waiting).await
     }
 }
 
 async fn create_job(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
-    let node_op = pass.node_op;
+    let node_op = reconcile.node_op;
     let boot = node.boot_id();
     let job = objects::job(
         node_op,
         &node.name_any(),
         role(entry, Some(node)),
-        &pass.context.settings,
+        &reconcile.context.settings,
         Some(node),
     );
     let name = job.name_any();
     let rejected = |why| Ok(StepOutcome::wait(WaitReason::PodRejected, why));
-    match pass.context.requests.create::<Job>(&job).await? {
+    match reconcile.context.requests.create::<Job>(&job).await? {
         Creation::New(_) => {
-            pass.context.metrics.jobs_created.inc();
+            reconcile.context.metrics.jobs_created.inc();
         }
         Creation::Exists(existing) if is_controlled_by(&existing, node_op) => {}
         Creation::Exists(_) => {
@@ -115,7 +115,7 @@ async fn create_job(
                 "The Job {name} exists and has another owner. Delete it."
             ));
         }
-        Creation::Failed(error) => return rejected(explain_rejection(pass, "Job", error)?),
+        Creation::Failed(error) => return rejected(explain_rejection(reconcile, "Job", error)?),
     }
     entry.job_name = Some(name);
     entry.internal.boot_id = boot.map(str::to_owned);
@@ -124,23 +124,23 @@ async fn create_job(
 
 /// Follows the Job to its result.
 pub(super) async fn running(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
-    let since = entry.since.as_ref().map_or(pass.now, |since| since.0);
-    let job = match pass
+    let since = entry.since.as_ref().map_or(reconcile.now, |since| since.0);
+    let job = match reconcile
         .context
-        .job(pass.node_op, &job_name(pass.node_op, &name))
+        .job(reconcile.node_op, &job_name(reconcile.node_op, &name))
     {
         Some(job) => job,
-        None if pass.observed.seconds(since, pass.now) < CACHE_DELAY_SECONDS => {
+        None if reconcile.observed.seconds(since, reconcile.now) < CACHE_DELAY_SECONDS => {
             return Ok(StepOutcome::InProgress);
         }
         None => {
             // The cache may lag, so only the API server can confirm that the Job is gone.
-            let Some(job) = read_job(pass, &name).await? else {
+            let Some(job) = read_job(reconcile, &name).await? else {
                 let message = "The Job was deleted before its result was seen.";
                 return Ok(StepOutcome::failed(FailureReason::JobDeleted, message));
             };
@@ -148,41 +148,41 @@ pub(super) async fn running(
         }
     };
     if preconditions::has_rebooted(node, entry)
-        && let Some(live) = claims::read_node(pass.context, &name).await?
+        && let Some(live) = claims::read_node(reconcile.context, &name).await?
         && preconditions::has_rebooted(&live, entry)
     {
         let message = "The node rebooted while the command was running.";
         set_warning(entry, NodeReason::Rebooted, Some(message));
     }
-    let pods = pass.context.pods_of(&*job);
+    let pods = reconcile.context.pods_of(&*job);
     match job_result(&job) {
         Some(JobResult::Failed { reason, message })
             if annotation(&*job, ANNOTATION_SUCCEEDED).is_none() =>
         {
             Ok(failed(entry, &job, &pods, reason, message))
         }
-        Some(_) => succeeded(pass, node, entry, &pods).await,
+        Some(_) => succeeded(reconcile, node, entry, &pods).await,
         None => {
-            let outcome = unfinished(pass, node, entry, &job, pods.first()).await?;
+            let outcome = unfinished(reconcile, node, entry, &job, pods.first()).await?;
             let outcome = if is_ended(&job) {
                 outcome
             } else {
                 await_fallback(node, outcome)
             };
-            enforce_deadline(pass, &name, entry, &job, pods.first(), outcome).await
+            enforce_deadline(reconcile, &name, entry, &job, pods.first(), outcome).await
         }
     }
 }
 
 /// Records the success at once, because Kubernetes deletes the Job after its TTL.
 async fn succeeded(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     pods: &[Arc<Pod>],
 ) -> Result<StepOutcome> {
-    let spec = &pass.node_op.spec;
-    marks::forget_fallback(pass.context, pass.node_op, node).await?;
+    let spec = &reconcile.node_op.spec;
+    marks::forget_fallback(reconcile.context, reconcile.node_op, node).await?;
     let has_succeeded = |pod: &&Arc<Pod>| matches!(progress(pod), Progress::Succeeded(_));
     let pod = pods.iter().find(has_succeeded);
     entry.report = pod.and_then(|pod| pods::report(pod));
@@ -192,8 +192,9 @@ async fn succeeded(
     if spec.reboot_on_success {
         // The reboot has to end the boot in which the command succeeded. That is the boot in which
         // it started, unless the Job may have repeated it in another one.
-        if entry.internal.boot_id.is_none() || pass.node_op.spec.idempotent {
-            entry.internal.boot_id = claims::read_boot_id(pass.context, &node.name_any()).await?;
+        if entry.internal.boot_id.is_none() || reconcile.node_op.spec.idempotent {
+            entry.internal.boot_id =
+                claims::read_boot_id(reconcile.context, &node.name_any()).await?;
         }
         entry.reboot_status = Some(RebootStatus::Pending);
         Ok(StepOutcome::Next(NodeStep::AwaitingReboot))
@@ -300,7 +301,7 @@ fn termination_cause(entry: &NodeStatus, job: &Job) -> Option<(WaitReason, Strin
 
 /// Says what a Job without a result waits for. `pod` is its newest Pod.
 async fn unfinished(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
     job: &Job,
@@ -315,14 +316,14 @@ async fn unfinished(
         return wait(reason, message);
     }
     let Some(pod) = pod else {
-        if time_in_step(pass, entry) < MAX_WITHOUT_POD {
+        if time_in_step(reconcile, entry) < MAX_WITHOUT_POD {
             return Ok(StepOutcome::InProgress);
         }
         let message = format!(
             "The Job has no Pod, perhaps because a policy or a quota rejects it (see `kubectl \
              describe job {} --namespace {}`).",
             job.name_any(),
-            pass.owner.namespace
+            reconcile.owner.namespace
         );
         return wait(WaitReason::PodNotStarting, message);
     };
@@ -339,7 +340,7 @@ async fn unfinished(
         return wait(WaitReason::SidecarRunning, message);
     }
     let gone_by = pod.metadata.deletion_timestamp.as_ref();
-    if gone_by.is_some_and(|time| pass.now.duration_since(time.0) >= MAX_TERMINATION_DELAY) {
+    if gone_by.is_some_and(|time| reconcile.now.duration_since(time.0) >= MAX_TERMINATION_DELAY) {
         let message = format!(
             "The Pod {} was deleted but does not terminate, so the command may still run.",
             pod.name_any()
@@ -355,15 +356,15 @@ async fn unfinished(
             );
             wait(WaitReason::Retrying, message)
         }
-        Progress::Starting(_) => match pods::not_started(pass, node, pod).await? {
-            StepOutcome::InProgress if pods::age(pass, &**pod) >= MIN_AGE => wait(
+        Progress::Starting(_) => match pods::not_started(reconcile, node, pod).await? {
+            StepOutcome::InProgress if pods::age(reconcile, &**pod) >= MIN_AGE => wait(
                 WaitReason::PodStarting,
                 "Waiting for the Pod of the command to start.".to_owned(),
             ),
             outcome => Ok(outcome),
         },
-        Progress::Succeeded(_) if time_since_exit(pass, pod) >= Some(MIN_AGE) => {
-            match pods::last_warning(pass, pod).await? {
+        Progress::Succeeded(_) if time_since_exit(reconcile, pod) >= Some(MIN_AGE) => {
+            match pods::last_warning(reconcile, pod).await? {
                 Some(why) => wait(
                     WaitReason::PodNotStarting,
                     format!("The command succeeded, but its Pod does not end: {why}."),
@@ -376,26 +377,30 @@ async fn unfinished(
 }
 
 /// Returns `true` if the Job of a node should have a Pod by now, and has none.
-pub(super) fn lacks_pod(pass: &ReconcileContext<'_>, node: &str, entry: &NodeStatus) -> bool {
+pub(super) fn lacks_pod(reconcile: &ReconcileContext<'_>, node: &str, entry: &NodeStatus) -> bool {
     entry.step == Some(NodeStep::Running)
-        && time_in_step(pass, entry) >= MIN_AGE
-        && pass
+        && time_in_step(reconcile, entry) >= MIN_AGE
+        && reconcile
             .context
-            .job(pass.node_op, &job_name(pass.node_op, node))
-            .is_some_and(|job| !has_had_pods(&job) && pass.context.pods_of(&*job).is_empty())
+            .job(reconcile.node_op, &job_name(reconcile.node_op, node))
+            .is_some_and(|job| !has_had_pods(&job) && reconcile.context.pods_of(&*job).is_empty())
 }
 
 /// Returns how long ago the command exited, by the node's clock. No deadline depends on it.
-fn time_since_exit(pass: &ReconcileContext<'_>, pod: &Pod) -> Option<SignedDuration> {
+fn time_since_exit(reconcile: &ReconcileContext<'_>, pod: &Pod) -> Option<SignedDuration> {
     let terminated = state(pod, CONTAINER_NAME)?.terminated.as_ref()?;
-    Some(pass.now.duration_since(terminated.finished_at.as_ref()?.0))
+    Some(
+        reconcile
+            .now
+            .duration_since(terminated.finished_at.as_ref()?.0),
+    )
 }
 
 /// Ends a Job whose wait has timed out. The node then waits for the result of the Job, which proves
 /// that no Pod is left that could run the command. If no result can be expected, for example
 /// because the node is down, the node fails at once.
 async fn enforce_deadline(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &str,
     entry: &NodeStatus,
     job: &Job,
@@ -405,8 +410,8 @@ async fn enforce_deadline(
     let StepOutcome::Wait(reason, why) = &outcome else {
         return Ok(outcome);
     };
-    let timeouts = pass.timeouts(node, entry.step);
-    let Some(remaining @ ..=0) = timeouts.remaining(entry, Some(*reason), pass.now) else {
+    let timeouts = reconcile.timeouts(node, entry.step);
+    let Some(remaining @ ..=0) = timeouts.remaining(entry, Some(*reason), reconcile.now) else {
         return Ok(outcome);
     };
     let exit = pod.and_then(|pod| state(pod, CONTAINER_NAME)?.terminated.as_ref());
@@ -419,7 +424,7 @@ async fn enforce_deadline(
         } else {
             JobEnding::Failed
         };
-        end_job(pass, job, ending).await?;
+        end_job(reconcile, job, ending).await?;
     }
     let expects_result = match reason {
         WaitReason::NodeNotReady | WaitReason::PodNotTerminating => false,
@@ -437,16 +442,16 @@ async fn enforce_deadline(
 }
 
 /// Ends the Job on a node unless it has a result.
-pub(super) async fn end_unfinished_job(pass: &ReconcileContext<'_>, node: &str) -> Result<()> {
-    let job = match pass
+pub(super) async fn end_unfinished_job(reconcile: &ReconcileContext<'_>, node: &str) -> Result<()> {
+    let job = match reconcile
         .context
-        .job(pass.node_op, &job_name(pass.node_op, node))
+        .job(reconcile.node_op, &job_name(reconcile.node_op, node))
     {
         Some(job) => Some(job),
-        None => read_job(pass, node).await?.map(Arc::new),
+        None => read_job(reconcile, node).await?.map(Arc::new),
     };
     match job.filter(|job| job_result(job).is_none()) {
-        Some(job) => end_job(pass, &job, JobEnding::Failed).await,
+        Some(job) => end_job(reconcile, &job, JobEnding::Failed).await,
         None => Ok(()),
     }
 }
@@ -460,8 +465,8 @@ enum JobEnding {
 
 /// Ends a Job by giving it a deadline in the past. Kubernetes then reports the Job as failed once
 /// no Pod is left. Deleting the Job would give no such confirmation.
-async fn end_job(pass: &ReconcileContext<'_>, job: &Job, ending: JobEnding) -> Result<()> {
-    let namespace = &pass.owner.namespace;
+async fn end_job(reconcile: &ReconcileContext<'_>, job: &Job, ending: JobEnding) -> Result<()> {
+    let namespace = &reconcile.owner.namespace;
     let name = job.name_any();
     let action = format!("end job {namespace}/{name}");
     let mut patch = json!({
@@ -471,21 +476,21 @@ async fn end_job(pass: &ReconcileContext<'_>, job: &Job, ending: JobEnding) -> R
     if ending == JobEnding::Succeeded {
         patch["metadata"]["annotations"] = json!({ANNOTATION_SUCCEEDED: VALUE_TRUE});
     }
-    let requests = &pass.context.requests;
+    let requests = &reconcile.context.requests;
     let request = requests.merge_patch::<Job>(Some(namespace), &name, &action, &patch);
     unless_changed(request.await).map(drop)
 }
 
 /// Reads the operation's Job on a node from the API server.
-async fn read_job(pass: &ReconcileContext<'_>, node: &str) -> Result<Option<Job>> {
-    let requests = &pass.context.requests;
-    let namespace = &pass.owner.namespace;
-    let name = job_name(pass.node_op, node);
+async fn read_job(reconcile: &ReconcileContext<'_>, node: &str) -> Result<Option<Job>> {
+    let requests = &reconcile.context.requests;
+    let namespace = &reconcile.owner.namespace;
+    let name = job_name(reconcile.node_op, node);
     let job = requests.get_in::<Job>(namespace, &name).await?;
-    Ok(job.filter(|job| is_controlled_by(job, pass.node_op)))
+    Ok(job.filter(|job| is_controlled_by(job, reconcile.node_op)))
 }
 
-fn time_in_step(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> SignedDuration {
-    let since = entry.since.as_ref().map_or(pass.now, |since| since.0);
-    pass.now.duration_since(since)
+fn time_in_step(reconcile: &ReconcileContext<'_>, entry: &NodeStatus) -> SignedDuration {
+    let since = entry.since.as_ref().map_or(reconcile.now, |since| since.0);
+    reconcile.now.duration_since(since)
 }

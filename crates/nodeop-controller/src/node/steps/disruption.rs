@@ -38,35 +38,35 @@ const MAX_CHECKS: usize = 3;
 
 /// Prepares the node for its command.
 pub(super) async fn draining(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepVerdict> {
     let name = node.name_any();
-    if pass.is_replaced {
+    if reconcile.is_replaced {
         return Ok(StepVerdict::Own(replaced("before its command started")));
     }
-    if is_held_back(pass, entry) || pass.is_window_closed() {
+    if is_held_back(reconcile, entry) || reconcile.is_window_closed() {
         return Ok(StepVerdict::Own(
-            start_over(pass, &name, entry, None).await?,
+            start_over(reconcile, &name, entry, None).await?,
         ));
     }
     entry.internal.yielded_to = None;
-    if only_awaits_replacements(pass, node, entry)
-        && let Some(message) = replacements::poll(pass, node, entry, DrainState::Done).await?
+    if only_awaits_replacements(reconcile, node, entry)
+        && let Some(message) = replacements::poll(reconcile, node, entry, DrainState::Done).await?
     {
         let wait = StepOutcome::wait(WaitReason::WorkloadsNotReady, message);
         return Ok(StepVerdict::Own(wait));
     }
 
     let (replacements_outcome, otherwise) =
-        match satisfy_preconditions(pass, &name, entry, NodeAction::Command).await? {
+        match satisfy_preconditions(reconcile, &name, entry, NodeAction::Command).await? {
             Preparation::Done(live) => (
-                replacements::advance(pass, &live, entry, DrainState::Done).await?,
+                replacements::advance(reconcile, &live, entry, DrainState::Done).await?,
                 StepOutcome::Next(NodeStep::Starting),
             ),
             Preparation::Evicting(live, drain) => (
-                replacements::advance(pass, &live, entry, drain.state).await?,
+                replacements::advance(reconcile, &live, entry, drain.state).await?,
                 drain.outcome(),
             ),
             // The drain may have evicted the admission webhook that has to admit the Job's Pod.
@@ -75,18 +75,18 @@ pub(super) async fn draining(
             {
                 let held_up = DrainState::HeldUp;
                 (
-                    replacements::advance(pass, node, entry, held_up).await?,
+                    replacements::advance(reconcile, node, entry, held_up).await?,
                     wait,
                 )
             }
             Preparation::Pending(outcome) => (replacements::Outcome::Proceed, outcome),
         };
     let must_yield = matches!(otherwise, StepOutcome::Wait(..))
-        && pass
+        && reconcile
             .stalled_for
             .as_ref()
             .is_some_and(|first| *first != name)
-        && stall::is_stalled(entry, pass.now);
+        && stall::is_stalled(entry, reconcile.now);
     let outcome = match replacements_outcome {
         replacements::Outcome::Fail(suspects) => {
             return Ok(StepVerdict::FailOthers(suspects, Afterward::StartOver));
@@ -95,10 +95,10 @@ pub(super) async fn draining(
             StepOutcome::wait(WaitReason::WorkloadsNotReady, message)
         }
         replacements::Outcome::YieldTo(first) => {
-            start_over(pass, &name, entry, Some(first)).await?
+            start_over(reconcile, &name, entry, Some(first)).await?
         }
         replacements::Outcome::Proceed if must_yield => {
-            start_over(pass, &name, entry, pass.stalled_for.clone()).await?
+            start_over(reconcile, &name, entry, reconcile.stalled_for.clone()).await?
         }
         replacements::Outcome::Proceed => otherwise,
     };
@@ -108,26 +108,30 @@ pub(super) async fn draining(
 /// Returns `true` if the node has to give up its slot because a gate is closed or the operation has
 /// stopped. A claimed node continues, unless the operation has stopped and a node has failed after
 /// its command: the command itself may then be at fault.
-fn is_held_back(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
+fn is_held_back(reconcile: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
     if entry.internal.claim_time.is_none() {
-        return pass.has_stopped || !pass.closed_gates.is_empty();
+        return reconcile.has_stopped || !reconcile.closed_gates.is_empty();
     }
-    pass.has_stopped
-        && pass
+    reconcile.has_stopped
+        && reconcile
             .recorded_entries()
             .any(NodeStatus::has_failed_after_command)
 }
 
 /// Returns `true` if the node is empty, and the caches show no reason to check its preconditions
 /// again before its replacements are Ready.
-fn only_awaits_replacements(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> bool {
+fn only_awaits_replacements(
+    reconcile: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+) -> bool {
     entry.reason == Some(NodeReason::WorkloadsNotReady)
         && entry
             .internal
             .replacements
             .as_ref()
             .is_some_and(|wait| wait.drained)
-        && pass.earlier_node.is_none()
+        && reconcile.earlier_node.is_none()
         && node.is_cordoned()
         && !node.is_protected()
         && node.is_ready()
@@ -136,12 +140,12 @@ fn only_awaits_replacements(pass: &ReconcileContext<'_>, node: &Node, entry: &No
 /// Releases the node and resets its timers, so that its next drain has the full timeouts. `first`
 /// is the node that it yields to, if any.
 pub(super) async fn start_over(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     entry: &mut NodeStatus,
     first: Option<String>,
 ) -> Result<StepOutcome> {
-    let outcome = give_up_slot(pass, name, entry, NodeStep::Waiting).await?;
+    let outcome = give_up_slot(reconcile, name, entry, NodeStep::Waiting).await?;
     entry.internal.yielded_to = first;
     entry.internal.timers = None;
     Ok(outcome)
@@ -160,15 +164,15 @@ pub(super) enum Preparation {
 /// Checks the preconditions of an action, and claims, cordons or drains the node if they require
 /// it.
 pub(super) async fn satisfy_preconditions(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     entry: &mut NodeStatus,
     action: NodeAction,
 ) -> Result<Preparation> {
     for _ in 0..MAX_CHECKS {
-        let unmet = match preconditions::check(pass, name, entry, action).await? {
+        let unmet = match preconditions::check(reconcile, name, entry, action).await? {
             Check::Passed { node, kept_pods } => {
-                entry.internal.claim_time.get_or_insert(Time(pass.now));
+                entry.internal.claim_time.get_or_insert(Time(reconcile.now));
                 if set_warning(entry, NodeReason::PodsKept, kept_pods.message().as_deref()) {
                     kept_pods.log();
                 }
@@ -184,20 +188,20 @@ pub(super) async fn satisfy_preconditions(
         // meantime starts the new system. So mark the node now.
         if action == NodeAction::Reboot
             && is_requested
-            && pass.nodes.get(name).is_some_and(is_unmarked)
+            && reconcile.nodes.get(name).is_some_and(is_unmarked)
         {
-            marks::set(pass.context, pass.node_op, name, entry).await?;
+            marks::set(reconcile.context, reconcile.node_op, name, entry).await?;
         }
         let outcome = match unmet {
-            Unmet::NotClaimed(node) => claim(pass, &node, entry, action).await?,
+            Unmet::NotClaimed(node) => claim(reconcile, &node, entry, action).await?,
             Unmet::NotDrained(node, plan) => {
-                let drain = evict(pass, &node, entry, *plan, action).await?;
+                let drain = evict(reconcile, &node, entry, *plan, action).await?;
                 return Ok(Preparation::Evicting(node, drain));
             }
             Unmet::NodeGone => Some(StepOutcome::InProgress),
             Unmet::AlreadyRebooted => Some(rebooted(entry)),
             Unmet::PreflightExpired => {
-                Some(give_up_slot(pass, name, entry, NodeStep::Preflight).await?)
+                Some(give_up_slot(reconcile, name, entry, NodeStep::Preflight).await?)
             }
             // Until the command has run, another node can use the slot.
             Unmet::Protected
@@ -206,7 +210,7 @@ pub(super) async fn satisfy_preconditions(
             | Unmet::Upgrade(_)
                 if action == NodeAction::Command =>
             {
-                Some(give_up_slot(pass, name, entry, NodeStep::Waiting).await?)
+                Some(give_up_slot(reconcile, name, entry, NodeStep::Waiting).await?)
             }
             Unmet::Protected => wait(
                 WaitReason::Protected,
@@ -261,39 +265,48 @@ fn held_back(earlier: &EarlierNode) -> StepOutcome {
 
 /// Claims and cordons the node. Returns an outcome if it must not be claimed.
 async fn claim(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     action: NodeAction,
 ) -> Result<Option<StepOutcome>> {
     if action == NodeAction::Command && claimed_by(node).is_none() {
-        return claim_first(pass, node, entry).await;
+        return claim_first(reconcile, node, entry).await;
     }
-    write_claim(pass, node, entry, RecordChange::Keep)
+    write_claim(reconcile, node, entry, RecordChange::Keep)
         .await
         .map(|()| None)
 }
 
 async fn write_claim(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     record: RecordChange,
 ) -> Result<()> {
-    let scheduling = if pass.node_op.spec.cordons() {
+    let scheduling = if reconcile.node_op.spec.cordons() {
         Scheduling::Cordon
     } else {
         Scheduling::Unchanged
     };
-    let verification = if pass.node_op.purpose().boots_new_image() {
+    let verification = if reconcile.node_op.purpose().boots_new_image() {
         Verification::Announce
     } else {
         Verification::Unchanged
     };
-    let owner = &pass.owner;
-    if claims::claim(pass.context, node, owner, scheduling, record, verification).await? {
-        entry.internal.claim_time.get_or_insert(Time(pass.now));
-        let others = other_nodes_not_ready(&pass.nodes, Some(&node.name_any()));
+    let owner = &reconcile.owner;
+    if claims::claim(
+        reconcile.context,
+        node,
+        owner,
+        scheduling,
+        record,
+        verification,
+    )
+    .await?
+    {
+        entry.internal.claim_time.get_or_insert(Time(reconcile.now));
+        let others = other_nodes_not_ready(&reconcile.nodes, Some(&node.name_any()));
         set_warning(entry, NodeReason::OtherNodesNotReady, others.as_deref());
     }
     Ok(())
@@ -303,15 +316,15 @@ async fn write_claim(
 /// cordon pointless, records the node's workloads, and takes the lock of the control plane if the
 /// node needs it.
 async fn claim_first(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<Option<StepOutcome>> {
-    let context = pass.context;
-    let spec = &pass.node_op.spec;
+    let context = reconcile.context;
+    let spec = &reconcile.node_op.spec;
     let name = node.name_any();
     let mut checks = spec.rollout.health_checks.as_slice();
-    if !checks.is_empty() && healed_nodes::skips_health_checks(pass, node).await? {
+    if !checks.is_empty() && healed_nodes::skips_health_checks(reconcile, node).await? {
         checks = &[];
     }
     match context.health.result(&context.requests, checks).await {
@@ -319,24 +332,24 @@ async fn claim_first(
         // The node keeps its slot. Its drain has not started, so this time does not count against
         // the drain timeout.
         Health::Pending => {
-            timeouts::restart_drain(entry, pass.now);
+            timeouts::restart_drain(entry, reconcile.now);
             return Ok(Some(StepOutcome::InProgress));
         }
         Health::Failed(_) => {
-            let outcome = give_up_slot(pass, &name, entry, NodeStep::Waiting).await?;
+            let outcome = give_up_slot(reconcile, &name, entry, NodeStep::Waiting).await?;
             return Ok(Some(outcome));
         }
     }
-    let plan = drain::plan(pass, node, None).await?;
+    let plan = drain::plan(reconcile, node, None).await?;
     let pdbs = plan.as_ref().map(DrainPlan::all_pdbs).unwrap_or_default();
-    if let Some(wait) = pdb_lock::cached_pdb_wait(pass, node, &pdbs) {
+    if let Some(wait) = pdb_lock::cached_pdb_wait(reconcile, node, &pdbs) {
         return Ok(Some(wait));
     }
     // This comes before the blockers of the plan: a PDB that protects the last replica is no error.
-    if let Some(wait) = shortfall::wait_before_drain(pass, node).await? {
+    if let Some(wait) = shortfall::wait_before_drain(reconcile, node).await? {
         // The Pods may need something that is broken on another node.
-        return Ok(Some(match &pass.next_repair {
-            Some(first) => start_over(pass, &name, entry, Some(first.clone())).await?,
+        return Ok(Some(match &reconcile.next_repair {
+            Some(first) => start_over(reconcile, &name, entry, Some(first.clone())).await?,
             None => wait,
         }));
     }
@@ -351,57 +364,64 @@ async fn claim_first(
             return Ok(Some(failure));
         }
     }
-    if let Some(why) = admission::dry_run(pass, &name).await? {
+    if let Some(why) = admission::dry_run(reconcile, &name).await? {
         return Ok(Some(StepOutcome::wait(WaitReason::PodRejected, why)));
     }
-    let record = claim::record(pass, node, record).await?;
+    let record = claim::record(reconcile, node, record).await?;
     let _pdb_guard = if record.pdbs.is_empty() {
         None
     } else {
         let guard = context.pdb_lock.lock().await;
-        if let Some(wait) = pdb_lock::live_pdb_wait(pass, node, &record.pdbs).await? {
+        if let Some(wait) = pdb_lock::live_pdb_wait(reconcile, node, &record.pdbs).await? {
             return Ok(Some(wait));
         }
         Some(guard)
     };
     if control_plane::is_serialized(spec, role(entry, Some(node)))
-        && !control_plane::acquire_lock(context, pass.node_op).await?
+        && !control_plane::acquire_lock(context, reconcile.node_op).await?
     {
-        return give_up_slot(pass, &name, entry, NodeStep::Waiting)
+        return give_up_slot(reconcile, &name, entry, NodeStep::Waiting)
             .await
             .map(Some);
     }
-    write_claim(pass, node, entry, claim::replace_with(&record)).await?;
+    write_claim(reconcile, node, entry, claim::replace_with(&record)).await?;
     Ok(None)
 }
 
 async fn evict(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     plan: DrainPlan,
     action: NodeAction,
 ) -> Result<Drain> {
-    entry.internal.claim_time.get_or_insert(Time(pass.now));
+    entry.internal.claim_time.get_or_insert(Time(reconcile.now));
     match plan.waiting_pods() {
-        Some(pods) => stall::observe(entry, pods, &pass.nodes, pass.now),
+        Some(pods) => stall::observe(entry, pods, &reconcile.nodes, reconcile.now),
         None => entry.internal.stall = None,
     }
     let is_draining = matches!(
         entry.reason,
         Some(NodeReason::Draining | NodeReason::DrainBlocked | NodeReason::WorkloadsNotReady)
     );
-    let waves =
-        if action == NodeAction::Command && replacements::hold_second_wave(pass, node, entry) {
-            Waves::FirstOnly
-        } else {
-            Waves::Both
-        };
+    let waves = if action == NodeAction::Command
+        && replacements::hold_second_wave(reconcile, node, entry)
+    {
+        Waves::FirstOnly
+    } else {
+        Waves::Both
+    };
     // Evict before publishing the Event. An eviction may need a list, and a list that follows a
     // write waits up to 100 ms for the API server's cache.
-    let evicted = plan.evict(pass, node, entry, waves).await;
+    let evicted = plan.evict(reconcile, node, entry, waves).await;
     if !is_draining {
-        claims::announce(pass.context, node, &pass.owner, claims::NodeEvent::Draining).await;
+        claims::announce(
+            reconcile.context,
+            node,
+            &reconcile.owner,
+            claims::NodeEvent::Draining,
+        )
+        .await;
     }
     evicted
 }
@@ -419,14 +439,21 @@ pub(super) fn rebooted(entry: &mut NodeStatus) -> StepOutcome {
 
 /// Releases a node whose command has not run, and moves it back to a step without a slot.
 pub(super) async fn give_up_slot(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     entry: &mut NodeStatus,
     step: NodeStep,
 ) -> Result<StepOutcome> {
-    if pass.node_op.spec.disrupts() {
+    if reconcile.node_op.spec.disrupts() {
         let cordon = Cordon::RemoveOwn;
-        claim::release(pass.context, name, &pass.owner, cordon, Ending::Interrupted).await?;
+        claim::release(
+            reconcile.context,
+            name,
+            &reconcile.owner,
+            cordon,
+            Ending::Interrupted,
+        )
+        .await?;
     }
     entry.internal.claim_time = None;
     set_warning(entry, NodeReason::PodsKept, None);
@@ -437,22 +464,22 @@ pub(super) async fn give_up_slot(
 /// Cordons a node again that was uncordoned in a step without a precondition check. New Pods there
 /// would be interrupted by the command or the reboot.
 pub(super) async fn restore_cordon(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     cached: &Node,
     entry: &NodeStatus,
 ) -> Result<()> {
     let needs_cordon = entry.step.is_some_and(NodeStep::is_irreversible);
-    if !needs_cordon || !pass.node_op.spec.cordons() || cached.is_cordoned() {
+    if !needs_cordon || !reconcile.node_op.spec.cordons() || cached.is_cordoned() {
         return Ok(());
     }
-    if let Some(node) = claims::read_node(pass.context, &cached.name_any()).await?
-        && claimed_by(&node).as_ref() == Some(&pass.owner)
+    if let Some(node) = claims::read_node(reconcile.context, &cached.name_any()).await?
+        && claimed_by(&node).as_ref() == Some(&reconcile.owner)
         && !node.is_cordoned()
     {
         claims::claim(
-            pass.context,
+            reconcile.context,
             &node,
-            &pass.owner,
+            &reconcile.owner,
             Scheduling::Cordon,
             RecordChange::Keep,
             Verification::Unchanged,

@@ -37,7 +37,7 @@ pub(super) fn await_fallback(node: &Node, outcome: StepOutcome) -> StepOutcome {
 /// who uncordons the node has declared it healthy, and so has a later operation that has succeeded
 /// there.
 pub(super) async fn skip_if_uncordoned(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     cached: &Node,
     entry: &mut NodeStatus,
 ) -> Result<Option<StepOutcome>> {
@@ -46,11 +46,11 @@ pub(super) async fn skip_if_uncordoned(
             entry.step,
             Some(NodeStep::Preflight | NodeStep::Waiting | NodeStep::Draining)
         );
-    if !pass.node_op.purpose().is_rollback() || !is_unclaimed || cached.is_cordoned() {
+    if !reconcile.node_op.purpose().is_rollback() || !is_unclaimed || cached.is_cordoned() {
         return Ok(None);
     }
     let name = cached.name_any();
-    let had_cordon = owning_upgrade::read(pass.context, pass.node_op)
+    let had_cordon = owning_upgrade::read(reconcile.context, reconcile.node_op)
         .await?
         .and_then(|upgrade| upgrade.status?.node_statuses.remove(&name))
         .is_some_and(|failed| failed.cordon.is_some());
@@ -58,7 +58,7 @@ pub(super) async fn skip_if_uncordoned(
         return Ok(None);
     }
     // The cache may not show the cordon yet.
-    let live = claims::read_node(pass.context, &name).await?;
+    let live = claims::read_node(reconcile.context, &name).await?;
     if live.is_none_or(|live| live.is_cordoned()) {
         return Ok(None);
     }

@@ -45,17 +45,22 @@ enum Capacity {
 /// Removes the operation's claim from the node, and the cordon unless it has to stay. Returns the
 /// outcome with a description of the node's state. `node` is `None` if the Node is gone.
 pub(super) async fn finish(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     node: Option<&Node>,
     entry: &mut NodeStatus,
     outcome: StepOutcome,
 ) -> Result<StepOutcome> {
-    let spec = &pass.node_op.spec;
+    let spec = &reconcile.node_op.spec;
     let cordon = if let StepOutcome::Failed(reason, _) = &outcome {
         // A reboot Pod must not outlive the result of its node.
-        cleanup::delete_node_pods(pass.context, pass.node_op, name, cleanup::FailedPods::Keep)
-            .await?;
+        cleanup::delete_node_pods(
+            reconcile.context,
+            reconcile.node_op,
+            name,
+            cleanup::FailedPods::Keep,
+        )
+        .await?;
         let state = match reason {
             FailureReason::DaemonSetNotReady
             | FailureReason::Unresolved(WaitReason::WorkloadsNotReady) => NodeState::Unverified,
@@ -66,11 +71,11 @@ pub(super) async fn finish(
         if !entry.step.is_some_and(NodeStep::has_started_reboot) {
             set_warning(entry, NodeReason::PodsKept, None);
         }
-        let capacity = capacity(pass, name, state);
+        let capacity = capacity(reconcile, name, state);
         let may_be_uncordoned = entry.step == Some(NodeStep::Verifying)
             && entry.internal.claim_time.is_some()
             && spec.cordons();
-        let is_automatic_rollback = pass.node_op.purpose().is_automatic_rollback();
+        let is_automatic_rollback = reconcile.node_op.purpose().is_automatic_rollback();
         let cordon = match cordon_after_failure(spec, entry.step, state, (*reason).into(), capacity)
         {
             // The next attempt of the upgrade deletes its rollback, and would lose that cordon.
@@ -85,7 +90,7 @@ pub(super) async fn finish(
             _ => Service::Limited,
         };
         let fallback =
-            marks::set_fallback(pass.context, pass.node_op, name, entry, service).await?;
+            marks::set_fallback(reconcile.context, reconcile.node_op, name, entry, service).await?;
         entry.fallback = fallback.map(|fallback| fallback.to_status());
         cordon
     } else if matches!(outcome, StepOutcome::Completed(_)) {
@@ -94,9 +99,9 @@ pub(super) async fn finish(
         Cordon::RemoveOwn
     };
     if let Some(node) = node {
-        update_marks(pass, node, entry, &outcome).await?;
+        update_marks(reconcile, node, entry, &outcome).await?;
         if matches!(outcome, StepOutcome::Completed(_)) && !spec.reboot_on_success {
-            warn_of_missing_pods(pass, node, entry).await;
+            warn_of_missing_pods(reconcile, node, entry).await;
         }
     }
     let was_cordoned = spec.cordons() && entry.internal.claim_time.is_some() && node.is_some();
@@ -104,7 +109,7 @@ pub(super) async fn finish(
     // of an earlier operation.
     if spec.disrupts() && (entry.is_in_progress() || node.is_some_and(Node::is_cordoned)) {
         let ending = ending(spec, entry, &outcome);
-        let release = claim::release(pass.context, name, &pass.owner, cordon, ending);
+        let release = claim::release(reconcile.context, name, &reconcile.owner, cordon, ending);
         entry.cordon = match release.await {
             // `teardown::sweep` removes the claim once the Node is readable and the operation has
             // finished.
@@ -119,10 +124,10 @@ pub(super) async fn finish(
     }
 
     if matches!(outcome, StepOutcome::Completed(_)) {
-        recheck::watch(pass.node_op, entry, pass.now);
+        recheck::watch(reconcile.node_op, entry, reconcile.now);
     }
     if let StepOutcome::Failed(_, why) = &outcome
-        && pass.node_op.purpose().boots_new_image()
+        && reconcile.node_op.purpose().boots_new_image()
     {
         entry.internal.failure = entry
             .state
@@ -131,7 +136,7 @@ pub(super) async fn finish(
     }
     Ok(describe(
         outcome,
-        pass.node_op.purpose(),
+        reconcile.node_op.purpose(),
         name,
         node,
         entry,
@@ -143,11 +148,12 @@ pub(super) async fn finish(
 /// their Pods. `entries` contains the results of the pass, which the cache of Nodes does not show
 /// yet.
 pub(crate) async fn uncordon_last_nodes(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     entries: &mut BTreeMap<String, NodeStatus>,
 ) -> Result<()> {
     let was_in_progress = |name: &str| {
-        pass.recorded_entry(name)
+        reconcile
+            .recorded_entry(name)
             .is_some_and(NodeStatus::is_in_progress)
     };
     if !entries
@@ -165,14 +171,19 @@ pub(crate) async fn uncordon_last_nodes(
         .iter()
         .filter(|(_, entry)| entry.cordon == Some(CordonOwner::Operation))
         .map(|(name, _)| name.clone())
-        .filter(|name| pass.nodes.get(name).is_some_and(|node| node.is_ready()))
-        .filter(|name| !has_substitute(&pass.nodes, name, is_available))
+        .filter(|name| {
+            reconcile
+                .nodes
+                .get(name)
+                .is_some_and(|node| node.is_ready())
+        })
+        .filter(|name| !has_substitute(&reconcile.nodes, name, is_available))
         .collect();
     for (name, entry) in entries.iter_mut().filter(|(name, _)| needed.contains(name)) {
         entry.cordon = claim::release(
-            pass.context,
+            reconcile.context,
             name,
-            &pass.owner,
+            &reconcile.owner,
             Cordon::RemoveOwn,
             Ending::Other,
         )
@@ -275,9 +286,17 @@ fn describe_node(
 
 /// Warns if an operation without a reboot leaves a workload without some of its Pods. Such an
 /// operation waits for no workload, so nothing else would report that on its last node.
-async fn warn_of_missing_pods(pass: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus) {
+async fn warn_of_missing_pods(
+    reconcile: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+) {
     let record = RecordedWorkloads::from_node(node);
-    match shortfall::find(pass, node, |workload| record.ready.contains_key(workload)).await {
+    match shortfall::find(reconcile, node, |workload| {
+        record.ready.contains_key(workload)
+    })
+    .await
+    {
         Ok(Some(found)) if !found.is_starting => {
             set_warning(entry, NodeReason::WorkloadsNotReady, Some(&found.cause()));
         }
@@ -289,21 +308,27 @@ async fn warn_of_missing_pods(pass: &ReconcileContext<'_>, node: &Node, entry: &
 
 /// Records on the Node whether an upgrade leaves it unverified.
 async fn update_marks(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
     outcome: &StepOutcome,
 ) -> Result<()> {
     match outcome {
         StepOutcome::Failed(..) if entry.state.is_some_and(NodeState::is_changed) => {
-            marks::set(pass.context, pass.node_op, &node.name_any(), entry).await
+            marks::set(
+                reconcile.context,
+                reconcile.node_op,
+                &node.name_any(),
+                entry,
+            )
+            .await
         }
         StepOutcome::Completed(_) => {
             // An operation that only cordons has no verification, but it removes the cordon.
-            if pass.node_op.spec.disrupts() && verification::fallback(node).is_some() {
-                marks::keep_image(pass.context, node).await?;
+            if reconcile.node_op.spec.disrupts() && verification::fallback(node).is_some() {
+                marks::keep_image(reconcile.context, node).await?;
             }
-            marks::clear(pass.context, pass.node_op, node, entry).await
+            marks::clear(reconcile.context, reconcile.node_op, node, entry).await
         }
         _ => Ok(()),
     }
@@ -340,7 +365,7 @@ fn state_after(step: Option<NodeStep>, node: Option<&Node>) -> NodeState {
 }
 
 /// Finds out whether the Pods of a node that has failed in this state could run elsewhere.
-fn capacity(pass: &ReconcileContext<'_>, name: &str, state: NodeState) -> Capacity {
+fn capacity(reconcile: &ReconcileContext<'_>, name: &str, state: NodeState) -> Capacity {
     // If the node was changed, other nodes in progress are no substitute: two nodes that fail at
     // once would both stay cordoned. If the node is unchanged, they do count, so that it keeps the
     // cordon of an earlier failure.
@@ -348,10 +373,10 @@ fn capacity(pass: &ReconcileContext<'_>, name: &str, state: NodeState) -> Capaci
         if state.is_changed() {
             other.is_schedulable()
         } else {
-            takes_pods(other, pass.now)
+            takes_pods(other, reconcile.now)
         }
     };
-    if has_substitute(&pass.nodes, name, is_available) {
+    if has_substitute(&reconcile.nodes, name, is_available) {
         Capacity::Elsewhere
     } else {
         Capacity::OnlyHere

@@ -32,38 +32,41 @@ pub(super) enum Created {
 }
 
 /// Returns the operation's Pod of this name from the cache.
-pub(super) fn cached_pod(pass: &ReconcileContext<'_>, name: &str) -> Option<Arc<Pod>> {
-    let reference = ObjectRef::new(name).within(&pass.owner.namespace);
-    let pod = pass.context.caches.pods.get(&reference);
-    pod.filter(|pod| is_controlled_by(&**pod, pass.node_op))
+pub(super) fn cached_pod(reconcile: &ReconcileContext<'_>, name: &str) -> Option<Arc<Pod>> {
+    let reference = ObjectRef::new(name).within(&reconcile.owner.namespace);
+    let pod = reconcile.context.caches.pods.get(&reference);
+    pod.filter(|pod| is_controlled_by(&**pod, reconcile.node_op))
 }
 
 /// Returns the operation's Pod of this name. If the cache does not have it, reads it from the API
 /// server.
-pub(super) async fn find_pod(pass: &ReconcileContext<'_>, name: &str) -> Result<Option<Arc<Pod>>> {
-    if let Some(pod) = cached_pod(pass, name) {
+pub(super) async fn find_pod(
+    reconcile: &ReconcileContext<'_>,
+    name: &str,
+) -> Result<Option<Arc<Pod>>> {
+    if let Some(pod) = cached_pod(reconcile, name) {
         return Ok(Some(pod));
     }
-    let requests = &pass.context.requests;
-    let namespace = &pass.owner.namespace;
+    let requests = &reconcile.context.requests;
+    let namespace = &reconcile.owner.namespace;
     let pod = requests.get_in::<Pod>(namespace, name).await?;
-    let pod = pod.filter(|pod| is_controlled_by(pod, pass.node_op));
+    let pod = pod.filter(|pod| is_controlled_by(pod, reconcile.node_op));
     Ok(pod.map(Arc::new))
 }
 
 /// Creates a Pod unless it exists.
-pub(super) async fn create_pod(pass: &ReconcileContext<'_>, pod: Pod) -> Result<Created> {
+pub(super) async fn create_pod(reconcile: &ReconcileContext<'_>, pod: Pod) -> Result<Created> {
     let name = pod.name_any();
-    if let Some(pod) = cached_pod(pass, &name) {
+    if let Some(pod) = cached_pod(reconcile, &name) {
         return Ok(Created::Pod(pod));
     }
-    let why = match pass.context.requests.create::<Pod>(&pod).await? {
+    let why = match reconcile.context.requests.create::<Pod>(&pod).await? {
         Creation::New(pod) => return Ok(Created::Pod(Arc::new(pod))),
-        Creation::Exists(pod) if is_controlled_by(&pod, pass.node_op) => {
+        Creation::Exists(pod) if is_controlled_by(&pod, reconcile.node_op) => {
             return Ok(Created::Pod(Arc::new(pod)));
         }
         Creation::Exists(_) => format!("The Pod {name} exists and has another owner. Delete it."),
-        Creation::Failed(error) => explain_rejection(pass, "Pod", error)?,
+        Creation::Failed(error) => explain_rejection(reconcile, "Pod", error)?,
     };
     let outcome = StepOutcome::wait(WaitReason::PodRejected, why);
     Ok(Created::Rejected(outcome))
@@ -71,18 +74,22 @@ pub(super) async fn create_pod(pass: &ReconcileContext<'_>, pod: Pod) -> Result<
 
 /// Deletes a Pod that failed through no fault of its own, so that another one takes its place. This
 /// waits for [`MIN_AGE`], because a full node rejects each new Pod at once.
-pub(super) async fn replace_pod(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<StepOutcome> {
-    if age(pass, pod) >= MIN_AGE {
-        cleanup::delete_pod(pass.context, pod).await?;
+pub(super) async fn replace_pod(
+    reconcile: &ReconcileContext<'_>,
+    pod: &Pod,
+) -> Result<StepOutcome> {
+    if age(reconcile, pod) >= MIN_AGE {
+        cleanup::delete_pod(reconcile.context, pod).await?;
     }
     let why = failure(pod).unwrap_or_default();
     Ok(StepOutcome::wait(WaitReason::PodNotStarting, why))
 }
 
-pub(super) fn age(pass: &ReconcileContext<'_>, object: &impl ResourceExt) -> SignedDuration {
+pub(super) fn age(reconcile: &ReconcileContext<'_>, object: &impl ResourceExt) -> SignedDuration {
     let created = object.creation_timestamp();
-    pass.now
-        .duration_since(created.map_or(pass.now, |created| created.0))
+    reconcile
+        .now
+        .duration_since(created.map_or(reconcile.now, |created| created.0))
 }
 
 /// Returns the outcome for a node that is not Ready.
@@ -93,7 +100,7 @@ pub(super) fn node_not_ready(cause: &str) -> StepOutcome {
 
 /// Explains why a Pod has not started, from its container, its node or its last Event.
 pub(super) async fn not_started(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     pod: &Pod,
 ) -> Result<StepOutcome> {
@@ -103,10 +110,10 @@ pub(super) async fn not_started(
             return Ok(cannot_start(&message));
         }
         let message = pull_failure(&message);
-        let message = match missing_pull_secrets(pass, pod).await? {
+        let message = match missing_pull_secrets(reconcile, pod).await? {
             Some(names) => format!(
                 "The kubelet did not find the pull Secret {names} in namespace {}. {message}",
-                pass.owner.namespace
+                reconcile.owner.namespace
             ),
             None => message,
         };
@@ -115,10 +122,10 @@ pub(super) async fn not_started(
     if let Err(cause) = node.readiness() {
         return Ok(node_not_ready(&cause));
     }
-    if age(pass, pod) < MIN_AGE {
+    if age(reconcile, pod) < MIN_AGE {
         return Ok(StepOutcome::InProgress);
     }
-    let warning = last_warning(pass, pod).await?;
+    let warning = last_warning(reconcile, pod).await?;
     Ok(warning.map_or(StepOutcome::InProgress, |warning| cannot_start(&warning)))
 }
 
@@ -143,24 +150,27 @@ fn pull_failure(error: &str) -> String {
 
 /// Returns the names of the pull Secrets that the kubelet could not read for a Pod.
 async fn missing_pull_secrets<'a>(
-    pass: &'a ReconcileContext<'_>,
+    reconcile: &'a ReconcileContext<'_>,
     pod: &Pod,
 ) -> Result<Option<&'a str>> {
-    let own = pass.node_op.spec.image_pull_secrets.as_ref();
-    if own.is_none_or(Vec::is_empty) && pass.context.settings.image_pull_secrets.is_empty() {
+    let own = reconcile.node_op.spec.image_pull_secrets.as_ref();
+    if own.is_none_or(Vec::is_empty) && reconcile.context.settings.image_pull_secrets.is_empty() {
         return Ok(None);
     }
-    Ok(events(pass).await?.missing_pull_secrets(pod))
+    Ok(events(reconcile).await?.missing_pull_secrets(pod))
 }
 
 /// Returns the last Event about a Pod if it is a warning.
-pub(super) async fn last_warning(pass: &ReconcileContext<'_>, pod: &Pod) -> Result<Option<String>> {
-    Ok(events(pass).await?.last_warning(pod).map(unwrapped))
+pub(super) async fn last_warning(
+    reconcile: &ReconcileContext<'_>,
+    pod: &Pod,
+) -> Result<Option<String>> {
+    Ok(events(reconcile).await?.last_warning(pod).map(unwrapped))
 }
 
-async fn events<'a>(pass: &'a ReconcileContext<'_>) -> Result<&'a PodEvents> {
-    let read = || PodEvents::read(pass.context, &pass.owner.namespace);
-    let events = pass.pod_events.get_or_init(read).await;
+async fn events<'a>(reconcile: &'a ReconcileContext<'_>) -> Result<&'a PodEvents> {
+    let read = || PodEvents::read(reconcile.context, &reconcile.owner.namespace);
+    let events = reconcile.pod_events.get_or_init(read).await;
     events.as_ref().map_err(Clone::clone)
 }
 

@@ -36,56 +36,56 @@ const REGISTRY_SHARE: i64 = 10;
 
 /// Pulls the images and runs the preflight command.
 pub(super) async fn preflight(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     image: &Mutex<Option<ResolvedImage>>,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
-    if let Some(outcome) = unavailable(pass, node) {
+    if let Some(outcome) = unavailable(reconcile, node) {
         return Ok(outcome);
     }
-    if !has_preflight(&pass.node_op.spec) {
+    if !has_preflight(&reconcile.node_op.spec) {
         return Ok(StepOutcome::Next(NodeStep::Waiting));
     }
-    if let Some(why) = unconfirmed_role(&pass.node_op.spec, &name, node) {
+    if let Some(why) = unconfirmed_role(&reconcile.node_op.spec, &name, node) {
         return Ok(StepOutcome::failed(FailureReason::PreflightFailed, why));
     }
-    if entry.reason == Some(NodeReason::ControlPlaneBusy) && pass.is_control_plane_pending {
+    if entry.reason == Some(NodeReason::ControlPlaneBusy) && reconcile.is_control_plane_pending {
         return Ok(wait_for_control_plane());
     }
-    let jobs = pass.others.jobs(&name);
+    let jobs = reconcile.others.jobs(&name);
     if jobs.has_preflight_expired(entry, node) {
-        let timeouts = pass.timeouts(&name, entry.step);
-        timeouts.record(entry, StepOutcome::InProgress, pass.now);
+        let timeouts = reconcile.timeouts(&name, entry.step);
+        timeouts.record(entry, StepOutcome::InProgress, reconcile.now);
         restart_preflight(entry);
         entry.internal.preflight = Some(jobs.preflight_basis(node));
     }
     let basis = short_hash(&[&json!(entry.internal.preflight).to_string()]);
-    let mut pod = build_pod(pass, &name).await?;
+    let mut pod = build_pod(reconcile, &name).await?;
     let annotations = pod.annotations_mut();
     annotations.insert(ANNOTATION_BASIS.to_owned(), basis.clone());
-    let request = image_request(pass.node_op, &pass.context.settings);
+    let request = image_request(reconcile.node_op, &reconcile.context.settings);
     annotations.insert(ANNOTATION_IMAGE.to_owned(), request.to_annotation());
-    let pod = match pods::create_pod(pass, pod).await? {
+    let pod = match pods::create_pod(reconcile, pod).await? {
         Created::Pod(pod) => pod,
         Created::Rejected(outcome) => return Ok(outcome),
     };
     if annotation(&*pod, ANNOTATION_BASIS) != Some(&basis) {
-        cleanup::delete_pod(pass.context, &pod).await?;
+        cleanup::delete_pod(reconcile.context, &pod).await?;
         return Ok(StepOutcome::InProgress);
     }
     if is_lost(&pod) {
         return match recorded_pull_error(entry) {
             Some(outcome) if pod.is_terminating() => Ok(outcome),
-            _ => pods::replace_pod(pass, &pod).await,
+            _ => pods::replace_pod(reconcile, &pod).await,
         };
     }
-    let verdict = judge_image(pass, node, &pod, &mut image.lock());
+    let verdict = judge_image(reconcile, node, &pod, &mut image.lock());
     match verdict {
-        Verdict::Keep => follow_pod(pass, node, entry, &pod).await,
+        Verdict::Keep => follow_pod(reconcile, node, entry, &pod).await,
         Verdict::Replace => {
-            cleanup::delete_pod(pass.context, &pod).await?;
+            cleanup::delete_pod(reconcile.context, &pod).await?;
             Ok(match (pull(&pod), recorded_pull_error(entry)) {
                 (Pull::Failing, Some(outcome)) => outcome,
                 _ => StepOutcome::InProgress,
@@ -109,15 +109,15 @@ fn recorded_pull_error(entry: &NodeStatus) -> Option<StepOutcome> {
 /// decides. That decision is written to the status together with the entries of this pass, and
 /// therefore before any Job is created.
 fn judge_image(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     pod: &Pod,
     image: &mut Option<ResolvedImage>,
 ) -> Verdict {
-    let settings = &pass.context.settings;
-    let name = image_name(pass.node_op, settings);
+    let settings = &reconcile.context.settings;
+    let name = image_name(reconcile.node_op, settings);
     // A rollback must work with whatever copy of the agent a node has.
-    if Some(name) == agent_image(&pass.node_op.spec, settings) {
+    if Some(name) == agent_image(&reconcile.node_op.spec, settings) {
         return Verdict::Keep;
     }
     let Some(request) = annotation(pod, ANNOTATION_IMAGE).and_then(Request::from_annotation) else {
@@ -128,16 +128,16 @@ fn judge_image(
         request: &request,
         pull: pull(pod),
         architecture: node.architecture(),
-        waits_for_registry: waits_for_registry(pass, &node.name_any(), pod),
-        needs_digest: pass.node_op.spec.advanced.preflight_needs_image_digest,
+        waits_for_registry: waits_for_registry(reconcile, &node.name_any(), pod),
+        needs_digest: reconcile.node_op.spec.advanced.preflight_needs_image_digest,
     };
     image::observe(image, &observation)
 }
 
 /// Returns `true` if the registry may still answer in time: the kubelet has had only a few
 /// attempts, no node may start anyway, or another node is pulling without an error.
-fn waits_for_registry(pass: &ReconcileContext<'_>, node: &str, pod: &Pod) -> bool {
-    let is_another_node_pulling = pass
+fn waits_for_registry(reconcile: &ReconcileContext<'_>, node: &str, pod: &Pod) -> bool {
+    let is_another_node_pulling = reconcile
         .node_op
         .status
         .iter()
@@ -145,17 +145,22 @@ fn waits_for_registry(pass: &ReconcileContext<'_>, node: &str, pod: &Pod) -> boo
         .any(|(name, entry)| {
             name != node && entry.step == Some(NodeStep::Preflight) && entry.reason.is_none()
         });
-    pods::age(pass, pod).as_secs() < pass.context.pod_start_seconds / REGISTRY_SHARE
-        || !pass.closed_gates.is_empty()
+    pods::age(reconcile, pod).as_secs() < reconcile.context.pod_start_seconds / REGISTRY_SHARE
+        || !reconcile.closed_gates.is_empty()
         || is_another_node_pulling
 }
 
 /// Sends a waiting node back to its preflight if the result has expired or the node is unavailable.
 /// Otherwise the node waits until the selection gives it a slot.
-pub(super) fn waiting(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> StepOutcome {
-    let jobs = pass.others.jobs(&node.name_any());
-    let has_expired = has_preflight(&pass.node_op.spec) && jobs.has_preflight_expired(entry, node);
-    if has_expired || unavailable(pass, node).is_some() {
+pub(super) fn waiting(
+    reconcile: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+) -> StepOutcome {
+    let jobs = reconcile.others.jobs(&node.name_any());
+    let has_expired =
+        has_preflight(&reconcile.node_op.spec) && jobs.has_preflight_expired(entry, node);
+    if has_expired || unavailable(reconcile, node).is_some() {
         StepOutcome::Next(NodeStep::Preflight)
     } else {
         StepOutcome::InProgress
@@ -164,29 +169,32 @@ pub(super) fn waiting(pass: &ReconcileContext<'_>, node: &Node, entry: &NodeStat
 
 /// Returns why the preflight cannot run on the node now. Another operation is reported before the
 /// node's readiness, because that operation may be rebooting the node.
-fn unavailable(pass: &ReconcileContext<'_>, node: &Node) -> Option<StepOutcome> {
-    if let Some(other) = pass.others.busy_nodes.get(&node.name_any()) {
+fn unavailable(reconcile: &ReconcileContext<'_>, node: &Node) -> Option<StepOutcome> {
+    if let Some(other) = reconcile.others.busy_nodes.get(&node.name_any()) {
         let message = format!("Waiting for NodeOp {other}, which works on the node.");
         return Some(StepOutcome::wait(WaitReason::NodeClaimed, message));
     }
     Some(pods::node_not_ready(&node.readiness().err()?))
 }
 
-async fn build_pod(pass: &ReconcileContext<'_>, node: &str) -> Result<Pod> {
-    let settings = &pass.context.settings;
-    let build = |version| preflight_pod(pass.node_op, node, settings, &pass.nodes, version);
+async fn build_pod(reconcile: &ReconcileContext<'_>, node: &str) -> Result<Pod> {
+    let settings = &reconcile.context.settings;
+    let build =
+        |version| preflight_pod(reconcile.node_op, node, settings, &reconcile.nodes, version);
     let pod = build(None);
-    if pass.node_op.spec.preflight.is_none() || pods::cached_pod(pass, &pod.name_any()).is_some() {
+    if reconcile.node_op.spec.preflight.is_none()
+        || pods::cached_pod(reconcile, &pod.name_any()).is_some()
+    {
         return Ok(pod);
     }
-    let version = pass.context.version_of_hosted_control_plane().await?;
+    let version = reconcile.context.version_of_hosted_control_plane().await?;
     Ok(build(version.as_deref()))
 }
 
 /// Returns `true` if a worker has failed the version skew check only because its repair started
 /// before the control plane was upgraded.
-fn is_ahead_of_control_plane(pass: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> bool {
-    pass.is_control_plane_pending
+fn is_ahead_of_control_plane(reconcile: &ReconcileContext<'_>, node: &Node, pod: &Pod) -> bool {
+    reconcile.is_control_plane_pending
         && !node.is_control_plane()
         && failed_result(pod).and_then(|result| result.code())
             == Some(OverridableCheck::KubernetesSkew)
@@ -199,14 +207,14 @@ fn wait_for_control_plane() -> StepOutcome {
 }
 
 async fn follow_pod(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     pod: &Pod,
 ) -> Result<StepOutcome> {
     Ok(match progress(pod) {
         Progress::Succeeded(output)
-            if output.is_empty() || pass.node_op.spec.preflight.is_none() =>
+            if output.is_empty() || reconcile.node_op.spec.preflight.is_none() =>
         {
             StepOutcome::Next(NodeStep::Waiting)
         }
@@ -214,7 +222,7 @@ async fn follow_pod(
             entry.report = pods::report(pod);
             let name = node.name_any();
             if entry.is_up_to_date()
-                && marks::needs_verification(pass.context, pass.node_op, &name).await?
+                && marks::needs_verification(reconcile.context, reconcile.node_op, &name).await?
             {
                 entry.internal.recheck = Some(Recheck::AfterFailure);
                 StepOutcome::Next(NodeStep::Verifying)
@@ -227,8 +235,8 @@ async fn follow_pod(
                 StepOutcome::Skipped(output)
             }
         }
-        Progress::Failed(_) if is_ahead_of_control_plane(pass, node, pod) => {
-            cleanup::delete_pod(pass.context, pod).await?;
+        Progress::Failed(_) if is_ahead_of_control_plane(reconcile, node, pod) => {
+            cleanup::delete_pod(reconcile.context, pod).await?;
             wait_for_control_plane()
         }
         Progress::Failed(why) => {
@@ -246,16 +254,16 @@ async fn follow_pod(
         // cause.
         Progress::Starting(None)
             if entry.reason == Some(NodeReason::PodNotStarting)
-                && pods::age(pass, pod) < MIN_AGE =>
+                && pods::age(reconcile, pod) < MIN_AGE =>
         {
             let message = cause_of_wait(entry);
             StepOutcome::wait(WaitReason::PodNotStarting, message)
         }
         Progress::Starting(None)
-            if pull(pod) == Pull::Pending && pods::age(pass, pod) < MIN_AGE =>
+            if pull(pod) == Pull::Pending && pods::age(reconcile, pod) < MIN_AGE =>
         {
             recorded_pull_error(entry).unwrap_or(StepOutcome::InProgress)
         }
-        Progress::Starting(_) => pods::not_started(pass, node, pod).await?,
+        Progress::Starting(_) => pods::not_started(reconcile, node, pod).await?,
     })
 }

@@ -22,15 +22,15 @@ use crate::state::reason::WaitReason;
 
 /// Prepares the node for its reboot. If it has got new Pods since its drain, it is drained again.
 pub(super) async fn awaiting_reboot(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
-    if pass.is_replaced {
+    if reconcile.is_replaced {
         return Ok(replaced("after its command, so the node was not rebooted"));
     }
-    match satisfy_preconditions(pass, &name, entry, NodeAction::Reboot).await? {
+    match satisfy_preconditions(reconcile, &name, entry, NodeAction::Reboot).await? {
         Preparation::Done(_) => {}
         // After the command, the advice that matters is not to reboot the node.
         Preparation::Evicting(_, mut drain) => {
@@ -40,13 +40,13 @@ pub(super) async fn awaiting_reboot(
         Preparation::Pending(outcome) => return Ok(outcome),
     }
     if entry.internal.boot_id.is_none() {
-        entry.internal.boot_id = claims::read_boot_id(pass.context, &name).await?;
+        entry.internal.boot_id = claims::read_boot_id(reconcile.context, &name).await?;
     }
     if entry.internal.boot_id.is_none() {
         let message = "The command succeeded. The reboot waits until the node reports its boot ID.";
         return Ok(StepOutcome::wait(WaitReason::NodeNotReady, message));
     }
-    if pass.node_op.spec.drains() && drain::has_unused_volumes(pass, &name).await? {
+    if reconcile.node_op.spec.drains() && drain::has_unused_volumes(reconcile, &name).await? {
         let message = "The command succeeded. The reboot waits until the volumes of evicted Pods \
              are detached, for two minutes at most.";
         return Ok(StepOutcome::wait(WaitReason::VolumesAttached, message));
@@ -56,38 +56,39 @@ pub(super) async fn awaiting_reboot(
 
 /// Creates the Pod that ends the recorded boot, and waits until the node is Ready in another one.
 pub(super) async fn rebooting(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
     if has_rebooted(node, entry) {
         // A cache may show an earlier boot than the recorded one.
-        let live = claims::read_node(pass.context, &name).await?;
+        let live = claims::read_node(reconcile.context, &name).await?;
         return Ok(match live {
             Some(live) if has_rebooted(&live, entry) => rebooted(entry),
             _ => StepOutcome::InProgress,
         });
     }
-    if let Some(successor) = rejoined_as(pass, node) {
+    if let Some(successor) = rejoined_as(reconcile, node) {
         let message = format!(
             "The node's machine has joined as Node {successor}, so it needs a fixed hostname."
         );
         return Ok(StepOutcome::wait(WaitReason::NodeNotReady, message));
     }
-    let Some(pod) = pods::find_pod(pass, &reboot_pod_name(pass.node_op, &name)).await? else {
-        return create_reboot_pod(pass, node, entry).await;
+    let Some(pod) = pods::find_pod(reconcile, &reboot_pod_name(reconcile.node_op, &name)).await?
+    else {
+        return create_reboot_pod(reconcile, node, entry).await;
     };
     record_reports(&pod, entry);
     // Replacing the Pod is safe, because the new Pod can only end the same boot, before the same
     // deadline.
-    if is_lost(&pod) && limit(pass, entry).is_some() {
-        return pods::replace_pod(pass, &pod).await;
+    if is_lost(&pod) && limit(reconcile, entry).is_some() {
+        return pods::replace_pod(reconcile, &pod).await;
     }
     if !node.is_ready() {
         return Ok(StepOutcome::InProgress);
     }
-    withdraw_unless_safe(pass, &name, entry, &pod).await?;
+    withdraw_unless_safe(reconcile, &name, entry, &pod).await?;
     if let Some(failure) = warning(entry, NodeReason::RebootRequestFailed) {
         let reason = WaitReason::RebootRequestFailed;
         return Ok(StepOutcome::wait(reason, failure));
@@ -103,18 +104,19 @@ pub(super) async fn rebooting(
 /// Returns the name of a new Node with the system UUID of this node, which is down: the machine has
 /// come back under another name. Nodes that existed before the claim do not count, because all
 /// boards of some models have the same UUID.
-fn rejoined_as<'a>(pass: &'a ReconcileContext<'_>, node: &Node) -> Option<&'a String> {
+fn rejoined_as<'a>(reconcile: &'a ReconcileContext<'_>, node: &Node) -> Option<&'a String> {
     if node.is_ready() {
         return None;
     }
     let machine = node.system_uuid()?;
-    let claimed = pass
+    let claimed = reconcile
         .recorded_entry(&node.name_any())?
         .internal
         .claim_time
         .clone();
     let not_before = claimed.max(node.creation_timestamp());
-    pass.nodes
+    reconcile
+        .nodes
         .iter()
         .find(|(_, other)| {
             other.system_uuid() == Some(machine) && other.creation_timestamp() > not_before
@@ -127,23 +129,24 @@ fn rejoined_as<'a>(pass: &'a ReconcileContext<'_>, node: &Node) -> Option<&'a St
 /// node minutes after the preconditions were checked. The Pod stays if the node is gone, is not
 /// Ready or has already rebooted.
 async fn withdraw_unless_safe(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     name: &str,
     entry: &NodeStatus,
     pod: &Pod,
 ) -> Result<()> {
-    let is_late = matches!(pod.phase(), None | Some("Pending")) && pods::age(pass, pod) >= MIN_AGE;
+    let is_late =
+        matches!(pod.phase(), None | Some("Pending")) && pods::age(reconcile, pod) >= MIN_AGE;
     if !is_late && warning(entry, NodeReason::RebootRequestFailed).is_none() {
         return Ok(());
     }
-    match preconditions::check(pass, name, entry, NodeAction::Reboot).await {
+    match preconditions::check(reconcile, name, entry, NodeAction::Reboot).await {
         Ok(
             Check::Passed { .. }
             | Check::Failed(Unmet::NodeGone | Unmet::AlreadyRebooted | Unmet::NodeNotReady(_)),
         ) => Ok(()),
-        Ok(Check::Failed(_)) => cleanup::delete_pod(pass.context, pod).await,
+        Ok(Check::Failed(_)) => cleanup::delete_pod(reconcile.context, pod).await,
         Err(error) => {
-            cleanup::delete_pod(pass.context, pod).await?;
+            cleanup::delete_pod(reconcile.context, pod).await?;
             Err(error)
         }
     }
@@ -152,7 +155,7 @@ async fn withdraw_unless_safe(
 /// Creates the reboot Pod if its preconditions still hold, and otherwise goes back to prepare
 /// again.
 async fn create_reboot_pod(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
@@ -160,8 +163,8 @@ async fn create_reboot_pod(
     let prepare_again = Ok(StepOutcome::Next(NodeStep::AwaitingReboot));
     // Read the clock before the check, so that no request lies between the check and the creation
     // of the Pod.
-    let clock_lead = control_plane::clock_lead(pass.context, &name).await?;
-    let kept_pods = match preconditions::check(pass, &name, entry, NodeAction::Reboot).await? {
+    let clock_lead = control_plane::clock_lead(reconcile.context, &name).await?;
+    let kept_pods = match preconditions::check(reconcile, &name, entry, NodeAction::Reboot).await? {
         Check::Passed { kept_pods, .. } => kept_pods,
         Check::Failed(Unmet::AlreadyRebooted) => return Ok(rebooted(entry)),
         // An earlier Pod may have rebooted the node and been deleted since.
@@ -175,11 +178,11 @@ async fn create_reboot_pod(
         kept_pods.log();
         return prepare_again;
     }
-    let (Some(boot), Some(limit)) = (&entry.internal.boot_id, limit(pass, entry)) else {
+    let (Some(boot), Some(limit)) = (&entry.internal.boot_id, limit(reconcile, entry)) else {
         // The deadline has passed. If the reboot timeout leaves room for a new one, go back a step,
         // which records it.
-        let timeouts = pass.timeouts(&name, entry.step);
-        if timeouts.reboot_not_after(entry, pass.now) > pass.now {
+        let timeouts = reconcile.timeouts(&name, entry.step);
+        if timeouts.reboot_not_after(entry, reconcile.now) > reconcile.now {
             return prepare_again;
         }
         let message = cause_of_wait(entry);
@@ -195,20 +198,32 @@ async fn create_reboot_pod(
             .unwrap_or(limit.not_after),
         ..limit
     };
-    let pod = reboot_pod(pass.node_op, &name, &pass.context.settings, boot, limit);
-    match pods::create_pod(pass, pod).await? {
+    let pod = reboot_pod(
+        reconcile.node_op,
+        &name,
+        &reconcile.context.settings,
+        boot,
+        limit,
+    );
+    match pods::create_pod(reconcile, pod).await? {
         Created::Rejected(outcome) => Ok(outcome),
         Created::Pod(_) => {
-            claims::announce(pass.context, node, &pass.owner, NodeEvent::Rebooting).await;
+            claims::announce(
+                reconcile.context,
+                node,
+                &reconcile.owner,
+                NodeEvent::Rebooting,
+            )
+            .await;
             Ok(StepOutcome::InProgress)
         }
     }
 }
 
 /// Returns the recorded deadline of the reboot Pod, unless it has passed.
-fn limit(pass: &ReconcileContext<'_>, entry: &NodeStatus) -> Option<RebootDeadline> {
+fn limit(reconcile: &ReconcileContext<'_>, entry: &NodeStatus) -> Option<RebootDeadline> {
     let not_after = entry.internal.reboot_not_after.as_ref()?.0;
-    let seconds = not_after.as_second() - pass.now.as_second();
+    let seconds = not_after.as_second() - reconcile.now.as_second();
     (seconds > 0).then_some(RebootDeadline { not_after, seconds })
 }
 

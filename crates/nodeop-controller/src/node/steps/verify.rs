@@ -29,43 +29,43 @@ const ANNOTATION_BOOT_ID: &str = "operator.kairos.io/boot-id";
 
 /// Waits until a new Pod has started on the node, and its verify command has succeeded.
 pub(super) async fn verifying(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
-    let spec = &pass.node_op.spec;
+    let spec = &reconcile.node_op.spec;
     let name = node.name_any();
     // The kubelet reports a forced reboot only after it.
-    if let Some(pod) = pods::cached_pod(pass, &reboot_pod_name(pass.node_op, &name)) {
+    if let Some(pod) = pods::cached_pod(reconcile, &reboot_pod_name(reconcile.node_op, &name)) {
         record_reports(&pod, entry);
     }
-    if cordoned_by(node).is_some() && is_needed_for_pods(pass, &name, entry) {
-        claims::uncordon(pass.context, &name, &pass.owner).await?;
+    if cordoned_by(node).is_some() && is_needed_for_pods(reconcile, &name, entry) {
+        claims::uncordon(reconcile.context, &name, &reconcile.owner).await?;
     }
     let boot = if spec.reboot_on_success {
         node.boot_id()
     } else {
         None
     };
-    let mut pod = verify_pod(pass.node_op, &name, &pass.context.settings);
+    let mut pod = verify_pod(reconcile.node_op, &name, &reconcile.context.settings);
     pod.annotations_mut()
         .extend(boot.map(|boot| (ANNOTATION_BOOT_ID.to_owned(), boot.to_owned())));
-    let pod = match pods::create_pod(pass, pod).await? {
+    let pod = match pods::create_pod(reconcile, pod).await? {
         Created::Pod(pod) => pod,
         Created::Rejected(outcome) => return Ok(outcome),
     };
     // The node may have fallen back since this Pod ran.
     if annotation(&*pod, ANNOTATION_BOOT_ID) != boot {
-        cleanup::delete_pod(pass.context, &pod).await?;
+        cleanup::delete_pod(reconcile.context, &pod).await?;
         return Ok(StepOutcome::InProgress);
     }
 
     if is_lost(&pod) {
-        return pods::replace_pod(pass, &pod).await;
+        return pods::replace_pod(reconcile, &pod).await;
     }
     if matches!(progress(&pod), Progress::Succeeded(_)) {
         if spec.disrupts() {
-            marks::keep_image(pass.context, node).await?;
+            marks::keep_image(reconcile.context, node).await?;
         }
         entry.internal.verified_boot_id = boot.map(str::to_owned);
     }
@@ -80,7 +80,7 @@ pub(super) async fn verifying(
     warn_of_other_kubelet(node, entry);
     Ok(match progress(&pod) {
         Progress::Succeeded(_) if has_workloads(spec, node) => {
-            soak::await_workloads(pass, node, entry);
+            soak::await_workloads(reconcile, node, entry);
             StepOutcome::Next(NodeStep::Soaking)
         }
         Progress::Succeeded(output) => after_verification(spec, output),
@@ -89,7 +89,7 @@ pub(super) async fn verifying(
             StepOutcome::failed(FailureReason::VerifyFailed, message)
         }
         Progress::Running => StepOutcome::InProgress,
-        Progress::Starting(_) => pods::not_started(pass, node, &pod).await?,
+        Progress::Starting(_) => pods::not_started(reconcile, node, &pod).await?,
     })
 }
 
@@ -123,35 +123,37 @@ fn kubernetes_minor(text: &str) -> Option<u16> {
 /// Returns `true` if the node has to be uncordoned before its verification. A graceful shutdown
 /// ends all Pods, and the verify Pod may depend on a Pod that can only run on this node, such as an
 /// admission webhook.
-fn is_needed_for_pods(pass: &ReconcileContext<'_>, name: &str, entry: &NodeStatus) -> bool {
-    if !pass.node_op.spec.reboot_on_success {
+fn is_needed_for_pods(reconcile: &ReconcileContext<'_>, name: &str, entry: &NodeStatus) -> bool {
+    if !reconcile.node_op.spec.reboot_on_success {
         return false;
     }
-    if is_stalled(entry, pass.now) {
+    if is_stalled(entry, reconcile.now) {
         warning(entry, NodeReason::PodsKept).is_some()
-            || !has_substitute(&pass.nodes, name, Node::is_schedulable)
+            || !has_substitute(&reconcile.nodes, name, Node::is_schedulable)
     } else {
-        !has_substitute(&pass.nodes, name, |other| takes_pods(other, pass.now))
+        !has_substitute(&reconcile.nodes, name, |other| {
+            takes_pods(other, reconcile.now)
+        })
     }
 }
 
 /// Returns `true` if the node has rebooted since its verification. A cache may show an earlier
 /// boot, so the API server has to confirm it.
 pub(super) async fn has_expired(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     cached: &Node,
     entry: &NodeStatus,
 ) -> Result<bool> {
     if !has_left_verified_boot(cached, entry) {
         return Ok(false);
     }
-    let live = claims::read_node(pass.context, &cached.name_any()).await?;
+    let live = claims::read_node(reconcile.context, &cached.name_any()).await?;
     Ok(live.is_some_and(|live| has_left_verified_boot(&live, entry)))
 }
 
 /// Lets a rebooted node succeed only if the API server shows it Ready in the verified boot.
 pub(super) async fn confirm(
-    pass: &ReconcileContext<'_>,
+    reconcile: &ReconcileContext<'_>,
     cached: &Node,
     entry: &NodeStatus,
     success: StepOutcome,
@@ -159,7 +161,7 @@ pub(super) async fn confirm(
     if entry.internal.verified_boot_id.is_none() {
         return Ok(success);
     }
-    let live = claims::read_node(pass.context, &cached.name_any()).await?;
+    let live = claims::read_node(reconcile.context, &cached.name_any()).await?;
     Ok(
         match live.filter(|live| !has_left_verified_boot(live, entry)) {
             Some(live) => live
@@ -188,8 +190,11 @@ pub(super) fn after_verification(spec: &NodeOpSpec, output: String) -> StepOutco
 }
 
 /// Returns the output of the verify command, whose Pod stays until the node has its result.
-pub(super) fn verify_output(pass: &ReconcileContext<'_>, node: &Node) -> String {
-    let pod = pods::cached_pod(pass, &verify_pod_name(pass.node_op, &node.name_any()));
+pub(super) fn verify_output(reconcile: &ReconcileContext<'_>, node: &Node) -> String {
+    let pod = pods::cached_pod(
+        reconcile,
+        &verify_pod_name(reconcile.node_op, &node.name_any()),
+    );
     match pod.as_deref().map(progress) {
         Some(Progress::Succeeded(output)) => output,
         _ => String::new(),

@@ -146,10 +146,10 @@ async fn can_spare(world: &mut World) -> bool {
     let mut rollout = RolloutStatus::default();
     let selector = Selector::default();
     let status = world.status();
-    let (pass, _) = observe(world.context(), &node_op, &selector, &status, &mut rollout)
+    let (reconcile, _) = observe(world.context(), &node_op, &selector, &status, &mut rollout)
         .await
         .unwrap();
-    let blocker = control_plane::blocker(&pass, "cp-2").await;
+    let blocker = control_plane::blocker(&reconcile, "cp-2").await;
     blocker.unwrap().is_none()
 }
 
