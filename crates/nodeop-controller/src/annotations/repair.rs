@@ -7,11 +7,8 @@
 //! already lacks the replica on `worker-2`. If `v3` took the nodes in the usual order and waited
 //! for the usual checks, it would never reach the one node that needs it.
 //!
-//! So a node that needs repair is an exception. It goes first among the control-plane nodes or
-//! among the workers (`rollout::selection`), a failing health check does not hold it back, and it
-//! does not wait for the replacements of its evicted Pods (`workloads`). A worker that needs repair
-//! even goes before the control plane if a health check fails, or if the drain of a control-plane
-//! node has stalled. PDBs, maintenance windows and the rules in `node::control_plane` still apply.
+//! So a node that needs repair goes first (`rollout::selection`), and skips some waits.
+//! `docs/contributing/drain-rules.md` says which, and when a repair ends.
 //!
 //! A node needs repair in two cases, which are both read from its Node, because the failed NodeOp
 //! may be gone:
@@ -23,10 +20,7 @@
 //!   reports, so that it still matches after a power cycle.
 //!
 //! The exception must end when the damage does. Otherwise a node that was rolled back weeks ago
-//! would ignore the health checks of the next upgrade. It ends when an operation that reboots
-//! succeeds on the node, when an administrator removes the cordon of the failure, or when an
-//! uncordoned node boots another system. The health checks already apply again when the workloads
-//! of a schedulable node are back (`workloads::recovery`).
+//! would ignore the health checks of the next upgrade.
 
 use api_types::NodeExt as _;
 use api_types::names::ANNOTATION_CORDONED_BY;
