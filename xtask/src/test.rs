@@ -31,7 +31,7 @@ use runner::Plan;
 
 /// Run all tests, or only some suites.
 ///
-/// CONTRIBUTING.md describes the suites. This command asks before it runs anything as root.
+/// See docs/contributing/testing.md. This command asks before it runs anything as root.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The suites to run. Default: all except vm.

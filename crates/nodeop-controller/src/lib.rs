@@ -12,12 +12,10 @@
 //! 4. **Update the status** (`rollout::status`), log and publish its changes, and requeue.
 //!
 //! All state is in the status, in the annotations of Nodes and in one Lease, so the process may be
-//! killed at any time. `docs/guarantees.md` says what this guarantees, and ARCHITECTURE.md has the
-//! state diagram of a node.
+//! killed at any time. `docs/guarantees.md` says what this guarantees, and
+//! `docs/decisions/nodeop.md` has the state diagram of a node.
 //!
-//! The modules are layers, and each one uses only the modules before it: `health`, `state`,
-//! `objects`, `metrics`, `context`, `annotations`, `cleanup`, `observe`, `workloads`, `drain`,
-//! `node`, `rollout`, `teardown`.
+//! The modules are layers, which ARCHITECTURE.md lists in order.
 
 #![deny(clippy::disallowed_methods)]
 

@@ -1,5 +1,5 @@
 //! The status of a NodeOp. Names and phases are those of the Go operator; all new fields are
-//! optional. ARCHITECTURE.md describes a node's state machine.
+//! optional. `docs/decisions/nodeop.md` has a node's state machine.
 
 use std::collections::BTreeMap;
 
@@ -655,7 +655,7 @@ pub enum RebootStatus {
     Cancelled,
 }
 
-/// The current step on an unfinished node, in order. ARCHITECTURE.md says what happens in each.
+/// The current step on an unfinished node, in order. `docs/how-upgrades-work.md` describes each.
 // The string form is used as a metric label.
 #[derive(
     Clone,

@@ -44,6 +44,7 @@ const PAGES: &[&str] = &[
     "docs/rollouts.md",
     "docs/tested.md",
     "CONTRIBUTING.md",
+    "docs/contributing/testing.md",
     "ARCHITECTURE.md",
     "SECURITY.md",
     "docs/kubectl.md",
@@ -428,7 +429,8 @@ fn documented_examples_match_deploy() {
 
 #[test]
 fn no_page_is_left_out() {
-    let mut found = BTreeSet::new();
+    // Of the pages for contributors, only this one has commands to check.
+    let mut found = BTreeSet::from(["docs/contributing/testing.md".to_owned()]);
     for directory in ["", "docs", "docs/reference", "charts/kairos-operator"] {
         for entry in std::fs::read_dir(chart::root().join(directory)).unwrap() {
             let name = entry.unwrap().file_name().into_string().unwrap();

@@ -50,6 +50,19 @@ fn rollback_phase<'a>(ending: &'a Ending, node: &str) -> &'a serde_json::Value {
     &ending.status["rollback"]["nodes"][node]["phase"]
 }
 
+#[test]
+fn story_in_architecture_is_true() {
+    let page = include_str!("../../../../../ARCHITECTURE.md");
+    let (_, excerpt) = page.split_once("-- --nocapture\n").unwrap();
+    let story = play(&format!("{ROLLS_BACK}/ImageStartsNoPod")).to_string();
+    let mut story = story.lines();
+    for quoted in excerpt.lines().take_while(|line| *line != "```") {
+        let start = quoted.trim_end_matches(" …");
+        let follows = story.any(|line| line.starts_with(start));
+        assert!(follows, "update this line in ARCHITECTURE.md: {quoted}");
+    }
+}
+
 mod watchdog {
     use super::*;
 
