@@ -210,7 +210,7 @@ async fn bound_workloads(
 ) -> Result<BTreeSet<Workload>> {
     let mut bound = BTreeSet::new();
     for workload in candidates.into_iter().take(MAX_OWNERS_READ) {
-        if let Desired::Pods(_, spec) = desired(context, &workload).await?
+        if let Desired::Pods { spec, .. } = desired(context, &workload).await?
             && spec.node_name.as_deref() == Some(node)
         {
             bound.insert(workload);

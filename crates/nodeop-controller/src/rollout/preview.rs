@@ -404,7 +404,7 @@ async fn without_ready_pod<'a>(
     // If the Pod template names the node, the replacement of an evicted Pod returns to it. Only the
     // workload's own object shows that.
     for (workload, &(node, ready)) in evicted.iter().take(MAX_OWNERS_READ) {
-        if let Desired::Pods(_, spec) = desired(reconcile.context, workload).await?
+        if let Desired::Pods { spec, .. } = desired(reconcile.context, workload).await?
             && spec.node_name.as_deref() == Some(node)
         {
             interrupted.insert(workload.clone(), (node, ready));

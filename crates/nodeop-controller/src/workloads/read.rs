@@ -25,6 +25,8 @@ use crate::state::placement;
 /// Maximum number of workloads that are counted on one node. This is more than fit into a workload
 /// record, so the record still reports that it has omitted some.
 const MAX_PER_NODE: usize = 2000;
+/// The reason of the condition `ReplicaFailure`, and of the Event, for a Pod that was refused.
+pub(super) const FAILED_CREATE: &str = "FailedCreate";
 
 /// The Pods that one request lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -138,12 +140,17 @@ pub(super) async fn count_workloads(
         // An autoscaler may answer a crashing replacement with a further Pod on the old image, and
         // so restore the count. A stuck rollout looks the same, but had unready Pods at the claim.
         let may_hide_failure = record.unready.is_empty() && candidate.pods.has_overtaken_pod();
-        let is_checked =
+        let mut is_checked =
             (candidate.pods.ready < recorded || may_hide_failure) && matters(&candidate);
         if is_checked {
             let desired = desired(reconcile.context, &candidate.workload).await?;
             if matches!(desired, Desired::Unknown) && candidate.pods.existing() < recorded {
                 counts.may_grow = Some(candidate.workload.clone());
+            }
+            // The Pod without a node may belong to a stuck rollout, so it blames no node.
+            if matches!(&desired, Desired::Pods { refusal, .. } if refusal.is_some()) {
+                candidate.pods.unready.remove(&Location::NoNode);
+                is_checked = matters(&candidate);
             }
             candidate.expected = expected_now(&candidate, &desired, node);
         } else {
@@ -274,11 +281,11 @@ fn expected_now(recorded: &MissingReplicas, desired: &Desired, node: &Node) -> u
     } = recorded;
     match desired {
         Desired::Nothing => 0,
-        Desired::Pods(_, spec) if workload.is_daemon_set() => {
+        Desired::Pods { spec, .. } if workload.is_daemon_set() => {
             u32::from(placement::admits_spec(node, spec, &[])).min(*expected)
         }
         // If the recorded number is Ready, a Pod of a scale-up may hide one that is not.
-        Desired::Pods(replicas, _) => (*expected).max(pods.ready + 1).min(*replicas),
+        Desired::Pods { replicas, .. } => (*expected).max(pods.ready + 1).min(*replicas),
         // The owner cannot be read, so assume that it wants as many Pods as it has.
         Desired::Unknown => pods.existing().min(*expected),
     }
@@ -287,10 +294,15 @@ fn expected_now(recorded: &MissingReplicas, desired: &Desired, node: &Node) -> u
 /// What the owner of a workload's Pods asks for now.
 #[derive(Debug)]
 pub(crate) enum Desired {
-    /// The owner has been deleted.
+    /// The owner has been deleted, even if a finalizer still keeps it.
     Nothing,
     /// This number of Pods with this spec. A DaemonSet asks for one, on each node that it selects.
-    Pods(u32, Box<PodSpec>),
+    Pods {
+        replicas: u32,
+        spec: Box<PodSpec>,
+        /// The error that a Deployment gets for its new Pods.
+        refusal: Option<String>,
+    },
     /// The owner is unreadable, or is a custom resource, which the controller has no permission to
     /// read.
     Unknown,
@@ -300,7 +312,7 @@ impl Desired {
     pub(crate) fn may_have_several_replicas(&self) -> bool {
         match self {
             Self::Nothing => false,
-            Self::Pods(replicas, _) => *replicas > 1,
+            Self::Pods { replicas, .. } => *replicas > 1,
             Self::Unknown => true,
         }
     }
@@ -317,24 +329,27 @@ pub(crate) async fn desired(context: &Context, workload: &Workload) -> Result<De
             .get_in::<Deployment>(namespace, name)
             .await?
             .map(|deployment| {
-                desired_by(
-                    &deployment,
-                    deployment.spec.replicas,
-                    Some(&deployment.spec.template),
-                )
+                let refusal = deployment
+                    .status
+                    .iter()
+                    .flat_map(|status| status.conditions.iter().flatten())
+                    .find(|condition| condition.reason.as_deref() == Some(FAILED_CREATE))
+                    .and_then(|condition| condition.message.clone());
+                let spec = &deployment.spec;
+                desired_by(&deployment, spec.replicas, Some(&spec.template), refusal)
             }),
         "ReplicaSet" => requests
             .get_in::<ReplicaSet>(namespace, name)
             .await?
-            .map(|set| desired_by(&set, set.spec.replicas, set.spec.template.as_ref())),
+            .map(|set| desired_by(&set, set.spec.replicas, set.spec.template.as_ref(), None)),
         "StatefulSet" => requests
             .get_in::<StatefulSet>(namespace, name)
             .await?
-            .map(|set| desired_by(&set, set.spec.replicas, Some(&set.spec.template))),
+            .map(|set| desired_by(&set, set.spec.replicas, Some(&set.spec.template), None)),
         "DaemonSet" => requests
             .get_in::<DaemonSet>(namespace, name)
             .await?
-            .map(|set| desired_by(&set, None, Some(&set.spec.template))),
+            .map(|set| desired_by(&set, None, Some(&set.spec.template), None)),
         _ => Some(Desired::Unknown),
     };
     Ok(found.unwrap_or(Desired::Nothing))
@@ -344,11 +359,18 @@ fn desired_by(
     owner: &impl Resource,
     replicas: Option<i32>,
     template: Option<&PodTemplateSpec>,
+    refusal: Option<String>,
 ) -> Desired {
+    if owner.meta().deletion_timestamp.is_some() {
+        return Desired::Nothing;
+    }
     if untrusted::unreadable_reason(owner).is_some() {
         return Desired::Unknown;
     }
     let spec = template.and_then(|template| template.spec.clone());
-    let replicas = u32::try_from(replicas.unwrap_or(1)).unwrap_or_default();
-    Desired::Pods(replicas, Box::new(spec.unwrap_or_default()))
+    Desired::Pods {
+        replicas: u32::try_from(replicas.unwrap_or(1)).unwrap_or_default(),
+        spec: Box::new(spec.unwrap_or_default()),
+        refusal,
+    }
 }

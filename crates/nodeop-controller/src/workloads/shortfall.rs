@@ -8,7 +8,9 @@
 //! So a released node keeps the counts of its workloads in the field `short` of its record, until
 //! [`review`] has seen them whole. While a workload has fewer Pods than such a count, no drain
 //! starts, and its last Ready Pod stays. That is judged by the Pods that exist, Ready or not,
-//! because a rollout that is stuck must not stop every operation. The alert counts Ready Pods.
+//! because a rollout that is stuck must not stop every operation. But the extra Pod of such a
+//! rollout replaces nothing, so only Ready Pods count if a Deployment reports a refusal. The alert
+//! always counts Ready Pods.
 //!
 //! # What must stay true
 //!
@@ -22,7 +24,6 @@ use std::sync::Arc;
 
 use api_types::PodExt as _;
 use futures::{TryStreamExt as _, future};
-use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Event, Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
@@ -32,7 +33,7 @@ use operator_runtime::text::one_line;
 
 use super::counts::least;
 use super::pods::{is_finishing, is_steady, may_crash_again};
-use super::read::{Desired, Scope, desired, is_ignored, visit_all_pods};
+use super::read::{Desired, FAILED_CREATE, Scope, desired, is_ignored, visit_all_pods};
 use super::record::{RecordedWorkloads, raise};
 use super::unready::Cause;
 use super::workload::{ReadyCounts, Workload};
@@ -49,8 +50,6 @@ use crate::state::text::sentences;
 
 /// Age up to which a Pod counts as new. This is the default of `workloadTimeoutSeconds`.
 const NEW_POD: SignedDuration = SignedDuration::from_mins(10);
-/// The reason of the condition `ReplicaFailure`, and of the Event, for a Pod that was refused.
-const FAILED_CREATE: &str = "FailedCreate";
 /// Maximum size of Kubernetes' message about a refused Pod, in bytes.
 const MAX_REFUSAL_BYTES: usize = 220;
 
@@ -70,6 +69,10 @@ struct Replicas {
     is_starting: bool,
     /// What the owner asks for. `None` if it was not read, or cannot be.
     desired: Option<u32>,
+    /// The error that a Deployment gets for its new Pods.
+    refusal: Option<String>,
+    /// The first Pod that is not Ready, for which an ordered StatefulSet waits.
+    unready: Option<String>,
 }
 
 impl Replicas {
@@ -82,6 +85,9 @@ impl Replicas {
             .map(|time| now.duration_since(time.0));
         self.existing += 1;
         self.newest = least(self.newest, age);
+        if !pod.is_available() && !pod.is_terminating() {
+            self.unready.get_or_insert_with(|| pod.name_any());
+        }
         if is_steady(pod, now) && !may_crash_again(pod, host, now) {
             self.ready += 1;
         } else if was_unready && !pod.is_available() {
@@ -93,12 +99,26 @@ impl Replicas {
 
     /// Returns the number of Pods that are Ready, or may become so.
     fn usable(&self) -> u32 {
-        self.existing - self.already_unready
+        if self.is_stuck() {
+            self.ready
+        } else {
+            self.existing - self.already_unready
+        }
+    }
+
+    /// Returns `true` if Kubernetes refuses new Pods, and an existing one does not start either.
+    fn is_stuck(&self) -> bool {
+        self.refusal.is_some() && self.unready.is_some() && !self.is_starting
     }
 
     /// Returns `true` if there are fewer Pods than both `count` and the owner want.
     fn lacks_pod(&self, count: u32) -> bool {
-        self.usable() < count && self.desired.is_some_and(|desired| self.existing < desired)
+        let existing = if self.is_stuck() {
+            self.ready
+        } else {
+            self.existing
+        };
+        self.usable() < count && self.desired.is_some_and(|desired| existing < desired)
     }
 
     /// Returns `true` if as many Pods are Ready as `count` or the owner wants. An owner that cannot
@@ -124,6 +144,7 @@ pub(crate) struct Shortfall {
     expected: u32,
     /// `true` if another Pod is starting, for which an ordered StatefulSet waits.
     pub is_starting: bool,
+    pub unready: Option<String>,
     refusal: Option<String>,
 }
 
@@ -149,19 +170,20 @@ impl Shortfall {
 
     /// Returns the cause and the next step.
     pub(crate) fn explain(&self) -> Explanation {
-        // Never advise giving up the last replica.
-        let override_it = if self.existing == 1 {
-            ""
-        } else {
-            "To risk more Pods, set workloadTimeoutSeconds: 0 or ignoreWorkloadsIn"
+        let override_it = match self.existing {
+            0 => "To continue without them, set workloadTimeoutSeconds: 0 or ignoreWorkloadsIn",
+            // Never advise giving up the last replica.
+            1 => "",
+            _ => "To risk more Pods, set workloadTimeoutSeconds: 0 or ignoreWorkloadsIn",
         };
-        let fix_it = "Fix that, or roll back if a new image is the cause";
+        let fix_it = "Fix that, or roll back a bad image";
         Explanation::new(self.cause(), sentences([fix_it, override_it]))
     }
 
     /// Says which Pods are missing, and why.
     pub(crate) fn cause(&self) -> String {
-        sentences([self.count().as_str(), &self.why()])
+        let count = format!("{} since the work on {}", self.count(), self.node);
+        sentences([count.as_str(), &self.why()])
     }
 
     fn count(&self) -> String {
@@ -179,9 +201,15 @@ impl Shortfall {
             name,
         } = &self.workload;
         self.refusal.clone().unwrap_or_else(|| {
+            let order = match &self.unready {
+                Some(pod) if kind == "StatefulSet" => {
+                    format!(" An ordered StatefulSet creates no Pod while {pod} is not Ready.")
+                }
+                _ => String::new(),
+            };
             format!(
                 "Kubernetes does not replace the missing Pods, and `kubectl -n {namespace} \
-                 describe {} {name}` may show why.",
+                 describe {} {name}` may show why.{order}",
                 kind.to_lowercase()
             )
         })
@@ -258,7 +286,10 @@ pub(crate) async fn find(
     let is_in_progress = |node: &Node| claimed_by(node).is_some() && name(node) != name(own);
     records.sort_by_key(|(node, _)| !is_in_progress(node));
 
-    let has_fewer_pods = |replicas: &Replicas, count| replicas.usable() < count;
+    let has_fewer_pods = |replicas: &Replicas, count| {
+        let has_broken_pod = replicas.unready.is_some() && !replicas.is_starting;
+        replicas.usable() < count || (has_broken_pod && replicas.ready < count)
+    };
     let counted = count(
         reconcile.context,
         &reconcile.nodes,
@@ -278,17 +309,19 @@ pub(crate) async fn find(
                 existing: replicas.usable(),
                 expected: count.min(replicas.desired.unwrap_or(count)),
                 is_starting: replicas.is_starting,
-                refusal: None,
+                unready: replicas.unready.clone(),
+                refusal: replicas.refusal.clone(),
             })
         });
     let Some(shortfall) = lacking else {
         return Ok(None);
     };
     // With `watchNamespaces`, the controller may not list the Events of other namespaces.
-    let refusal = refusal(reconcile.context, &shortfall.workload)
+    let refusal = last_refusal(reconcile.context, &shortfall.workload)
         .await
         .inspect_err(|error| tracing::debug!(%error, "failed to read why a pod is missing"))
         .unwrap_or_default()
+        .or(shortfall.refusal)
         .map(|message| one_line(&message, MAX_REFUSAL_BYTES))
         .map(|message| sentences([&*format!("Kubernetes refuses new Pods: {message}")]));
     Ok(Some(Shortfall {
@@ -390,7 +423,14 @@ async fn count(
         {
             replicas.desired = match desired(context, workload).await? {
                 Desired::Nothing => Some(0),
-                Desired::Pods(desired, _) => Some(desired),
+                Desired::Pods {
+                    replicas: desired,
+                    refusal,
+                    ..
+                } => {
+                    replicas.refusal = refusal;
+                    Some(desired)
+                }
                 Desired::Unknown => None,
             };
         }
@@ -398,24 +438,18 @@ async fn count(
     Ok(counted)
 }
 
-/// Returns the error that the workload's controller has got for a new Pod. A Deployment has it in a
-/// condition, and a StatefulSet only in an Event.
-async fn refusal(context: &Context, workload: &Workload) -> Result<Option<String>> {
+/// Returns the error that the workload's controller has got for a new Pod, from its Events. A
+/// Deployment has none, and reports the error in a condition.
+async fn last_refusal(context: &Context, workload: &Workload) -> Result<Option<String>> {
     let Workload {
         namespace,
         kind,
         name,
     } = workload;
-    let requests = &context.requests;
     if kind == "Deployment" {
-        let deployment = requests.get_in::<Deployment>(namespace, name).await?;
-        return Ok(deployment
-            .and_then(|deployment| deployment.status?.conditions)
-            .into_iter()
-            .flatten()
-            .find(|condition| condition.reason.as_deref() == Some(FAILED_CREATE))
-            .and_then(|condition| condition.message));
+        return Ok(None);
     }
+    let requests = &context.requests;
     let params = ListParams::default().fields(&format!(
         "involvedObject.kind={kind},involvedObject.name={name},reason={FAILED_CREATE}"
     ));
@@ -426,5 +460,8 @@ async fn refusal(context: &Context, workload: &Workload) -> Result<Option<String
         });
     let action = format!("list events in namespace {namespace}");
     let last = requests.read(&action, last).await?;
-    Ok(last.and_then(|(_, message)| message))
+    // The preamble of a StatefulSet would leave no room for the cause.
+    Ok(last
+        .and_then(|(_, message)| message)
+        .and_then(|message| Some(message.splitn(2, " failed error: ").last()?.to_owned())))
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use api_types::nodeop::{NodePhase, NodeReason};
+use api_types::nodeop::{NodeOp, NodePhase, NodeReason};
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
 use e2e::objects;
 use e2e::supervisor::ProcessHandle;
@@ -34,6 +34,9 @@ impl Shop {
         for node in &nodes {
             let labels = json!({"metadata": {"labels": {"kubernetes.io/hostname": node}}});
             objects::patch(&ops.node_api(), node, labels).await;
+            // A Ready node keeps its taint for a moment, and the replicas would not spread to it.
+            let untainted = async || ops.node(node).await.spec?.taints.is_none().then_some(());
+            ops.eventually("the node has no taint", untainted).await;
         }
         Self {
             nodes,
@@ -68,6 +71,8 @@ impl Shop {
         self.ops
             .create::<NodeOpUpgrade>(json!({"metadata": {"name": "kairos"}, "spec": spec}))
             .await;
+        let node_op = async || self.ops.list::<NodeOp>().await.pop();
+        self.ops.eventually("its NodeOp exists", node_op).await;
     }
 
     async fn edit(&self, spec: Value) {
@@ -200,6 +205,27 @@ async fn refused_pod_of_stateful_set_stops_upgrade() {
 }
 
 #[tokio::test]
+async fn surge_pod_hides_no_refusal() {
+    let shop = Shop::start(2).await;
+    shop.app.create::<Deployment>(web(2)).await;
+    shop.wait_for_pods(2).await;
+    let stuck = json!({"spec": {"template": {"spec": {"nodeSelector": {"gpu": "yes"}}}}});
+    objects::patch(&shop.app.api::<Deployment>(), "web", stuck).await;
+    let surge = async || shop.app.list::<Pod>().await.into_iter().nth(2);
+    shop.app.eventually("the rollout has a Pod", surge).await;
+    shop.app.pod_security("restricted").await;
+    shop.upgrade().await;
+    shop.play(async {
+        let waiting = shop
+            .ops
+            .wait_for_message("kairos", &shop.nodes[1], "violates PodSecurity")
+            .await;
+        assert_eq!(waiting.reason, Some(NodeReason::ReplicasMissing));
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn quota_below_replicas_stops_nothing() {
     let shop = Shop::start(2).await;
     let quota = json!({"metadata": {"name": "pods"}, "spec": {"hard": {"pods": "2"}}});
@@ -207,11 +233,22 @@ async fn quota_below_replicas_stops_nothing() {
     shop.app.create::<Deployment>(web(3)).await;
     shop.wait_for_pods(2).await;
     shop.upgrade().await;
-    shop.play(async {
+    // The ReplicaSet has failed so often that it would replace a Pod only minutes later.
+    let skip_backoff = async {
+        for attempt in 0.. {
+            let retry = json!({"metadata": {"annotations": {"retry": attempt.to_string()}}});
+            objects::patch(&shop.app.api::<Deployment>(), "web", retry).await;
+            tokio::time::sleep(Duration::from_secs(2)).await;
+        }
+    };
+    let story = shop.play(async {
         shop.wait_for(UpgradePhase::Completed).await;
         shop.wait_for_pods(2).await;
-    })
-    .await;
+    });
+    tokio::select! {
+        () = skip_backoff => {}
+        () = story => {}
+    }
 }
 
 #[tokio::test]

@@ -292,12 +292,10 @@ async fn warn_of_missing_pods(
     entry: &mut NodeStatus,
 ) {
     let record = RecordedWorkloads::from_node(node);
-    match shortfall::find(reconcile, node, |workload| {
-        record.ready.contains_key(workload)
-    })
-    .await
-    {
-        Ok(Some(found)) if !found.is_starting => {
+    let was_here = |workload: &_| record.ready.contains_key(workload);
+    match shortfall::find(reconcile, node, was_here).await {
+        // An ordered StatefulSet may only be waiting for a Pod that needs this node's uncordon.
+        Ok(Some(found)) if found.is_refused() || found.unready.is_none() => {
             set_warning(entry, NodeReason::WorkloadsNotReady, Some(&found.cause()));
         }
         Ok(_) => {}

@@ -45,7 +45,7 @@ mod next_node {
 
     #[tokio::test(start_paused = true)]
     async fn starts_when_nothing_is_missing_or_user_accepts() {
-        let endings: [fn(&mut World); 7] = [
+        let endings: [fn(&mut World); 8] = [
             |world| add_unready_pod(world, "Deployment", "web-3", "c"),
             |world| {
                 let stuck = json!({"metadata": {"deletionTimestamp": world.now(), "finalizers": ["x"]},
@@ -59,6 +59,13 @@ mod next_node {
                 )
             },
             |world| world.remove(&owner_path("Deployment", "web")),
+            |world| {
+                let deleted = json!({"deletionTimestamp": world.now(), "finalizers": ["x"]});
+                world.patch(
+                    &owner_path("Deployment", "web"),
+                    json!({"metadata": deleted}),
+                );
+            },
             |world| world.patch(NODE_OP, json!({"spec": {"workloadTimeoutSeconds": 0}})),
             |world| world.ignore_workloads_in("shop"),
             |world| annotate(world, "a", &json!({RECORD: null})),
@@ -91,6 +98,24 @@ mod next_node {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn surge_pod_of_stuck_rollout_hides_no_loss_and_fails_no_node() {
+        for has_node in [true, false] {
+            let mut world = draining_upgrade(SPREAD, &json!({}));
+            deploy(&world, "Deployment", "web", &["a", "b"], &json!({}));
+            add_unready_pod(&world, "Deployment", "web-2", "c");
+            if !has_node {
+                world.patch(&pod_path("web-2"), json!({"spec": {"nodeName": null}}));
+            }
+            refuse_pods(&world, REFUSAL);
+            world.reach("a", NodeStep::Verifying).await;
+            wait_out_workload_timeout(&mut world).await;
+            assert_eq!(world.entry("a").phase, NodePhase::Completed, "{has_node}");
+            assert_held_back(&world, "b");
+            assert!(message(&world, "b").contains("1 of 2 Pods left since the work on a"));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn late_replacement_tests_image() {
         let mut world = lost_replica(&["a", "c", "c"], REFUSAL).await;
         world.sweep_for(20).await;
@@ -105,6 +130,8 @@ mod next_node {
         let mut world = lost_replica(&["a", "c", "c"], REFUSAL).await;
         world.sweep_for(20).await;
         add_unready_pod(&world, "Deployment", "web-3", "a");
+        // Kubernetes removes the refusal when it has created the Pod.
+        world.patch(&owner_path("Deployment", "web"), json!({"status": null}));
         world.sweep_for(700).await;
         world.reach("b", NodeStep::Running).await;
     }
@@ -150,6 +177,7 @@ mod next_node {
             NodeReason::ReplicasMissing,
             "describe statefulset db",
         );
+        assert!(message(&world, "b").contains("while db-0 is not Ready"));
     }
 }
 
@@ -234,6 +262,20 @@ mod counts {
         settle(&mut world).await;
         assert!(world.status().message.unwrap().contains(REFUSAL));
         assert_eq!(short(&world, "a"), json!({"Deployment shop/web": 2}));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pod_that_awaits_uncordon_is_no_reason_to_warn() {
+        let mut world = World::new(&with(drain(), &json!({"excludeNodes": ["b"]})), &["a", "b"]);
+        deploy(&world, "StatefulSet", "db", &["a", "a"], &json!({}));
+        set_pdb(&world, "db", Pdb::with_pods(2));
+        world.reach("a", NodeStep::Running).await;
+        add_unready_pod(&world, "StatefulSet", "db-0", "a");
+        world.patch(&pod_path("db-0"), json!({"spec": {"nodeName": null}}));
+        world.end_jobs("Complete");
+        settle(&mut world).await;
+        assert_eq!(world.entry("a").phase, NodePhase::Completed);
+        assert_eq!(warning(&world, "a", "WorkloadsNotReady"), None);
     }
 
     #[tokio::test(start_paused = true)]
