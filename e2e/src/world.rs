@@ -18,7 +18,7 @@ use std::time::Instant;
 use api_types::nodeop::NodeOpStatus;
 use api_types::nodeopupgrade::NodeOpUpgradeStatus;
 use api_types::osartifact::OSArtifactStatus;
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{ListParams, Patch, PatchParams};
@@ -109,7 +109,18 @@ pub fn has_finished(status: &impl Status) -> bool {
         .any(|found| ["Complete", "Failed"].contains(&&*found.type_) && found.status == "True")
 }
 
-/// Returns `true` if the node is unschedulable.
+/// Returns `true` if the Pod is Ready, and is not being deleted.
+pub fn is_ready(pod: &Pod) -> bool {
+    pod.metadata.deletion_timestamp.is_none()
+        && pod
+            .status
+            .iter()
+            .flat_map(|status| status.conditions.iter().flatten())
+            .any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+/// Returns `true` if the node is unschedulable. Assertions use these two functions instead of
+/// `PodExt` and `NodeExt`, which are code under test.
 pub fn is_cordoned(node: &Node) -> bool {
     node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true)
 }

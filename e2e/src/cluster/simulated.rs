@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use api_types::NodeExt as _;
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::{Node, NodeStatus, NodeSystemInfo};
 use kube::api::{ListParams, ObjectMeta, PostParams};
@@ -82,7 +83,7 @@ pub(super) async fn create(
             .context("failed to list nodes")?;
         let ready = listed
             .iter()
-            .filter(|node| simulated(node) && is_ready(node))
+            .filter(|node| simulated(node) && node.is_ready())
             .count();
         if ready >= count {
             return Ok(());
@@ -102,16 +103,4 @@ fn simulated(node: &Node) -> bool {
         .annotations
         .as_ref()
         .is_some_and(|annotations| annotations.contains_key(SIMULATED_ANNOTATION))
-}
-
-fn is_ready(node: &Node) -> bool {
-    let conditions = node
-        .status
-        .as_ref()
-        .and_then(|status| status.conditions.as_ref());
-    conditions.is_some_and(|conditions| {
-        conditions
-            .iter()
-            .any(|condition| condition.type_ == "Ready" && condition.status == "True")
-    })
 }

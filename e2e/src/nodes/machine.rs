@@ -9,6 +9,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
+use api_types::NodeExt as _;
 use k8s_openapi::api::core::v1::Node as KubernetesNode;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config};
@@ -21,7 +22,6 @@ use super::config::NodeConfig;
 use super::disk::run_script;
 use super::k0s;
 use super::network::{self, ALL_PODS, Cable, GATEWAY, MACHINE_GATEWAY, MACHINE_LINK, MAX_NODES};
-use super::node::has_condition_ready;
 use super::spec::NodeSpec;
 use super::start::{ControlPlane, fresh_uuid, registry_address};
 use super::trusted_boot::{self, Signing, TrustedBoot};
@@ -569,7 +569,7 @@ impl Machine {
     pub async fn boot_id(&self) -> anyhow::Result<String> {
         let nodes: Api<KubernetesNode> = Api::all(self.client.clone());
         let node = timeout(REQUEST, nodes.get(&self.name)).await??;
-        Ok(boot_id(&node))
+        Ok(node.boot_id().unwrap_or_default().to_owned())
     }
 
     /// Waits until the API server reports the node as Ready with a boot ID other than `left`.
@@ -578,8 +578,9 @@ impl Machine {
         let is_ready = wait::within(BOOT, async || {
             let response = timeout(REQUEST, nodes.get_opt(&self.name)).await;
             let found = response.ok().and_then(Result::ok).flatten();
-            let is_back =
-                |node: &KubernetesNode| has_condition_ready(node) && boot_id(node) != left;
+            let is_back = |node: &KubernetesNode| {
+                node.is_ready() && node.boot_id().unwrap_or_default() != left
+            };
             self.process.exit().is_some() || found.as_ref().is_some_and(is_back)
         })
         .await;
@@ -593,14 +594,6 @@ impl Machine {
         }
         Ok(())
     }
-}
-
-fn boot_id(node: &KubernetesNode) -> String {
-    node.status
-        .as_ref()
-        .and_then(|status| status.node_info.as_ref())
-        .map(|info| info.boot_id.clone())
-        .unwrap_or_default()
 }
 
 /// Returns the QEMU command line. It emulates an old CPU model, because emulating newer

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use api_types::NodeExt as _;
 use k8s_openapi::api::core::v1::Node as KubernetesNode;
 use kube::{Api, Client};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
@@ -328,18 +329,5 @@ pub(super) fn write_marker(directory: &Path, state: BootState) -> std::io::Resul
 }
 
 fn is_ready(node: &KubernetesNode, boot_id: &str) -> bool {
-    let info = node
-        .status
-        .as_ref()
-        .and_then(|status| status.node_info.as_ref());
-    has_condition_ready(node) && info.is_some_and(|info| info.boot_id == boot_id)
-}
-
-/// Returns `true` if the Node has the `Ready` condition.
-pub(super) fn has_condition_ready(node: &KubernetesNode) -> bool {
-    node.status
-        .iter()
-        .flat_map(|status| &status.conditions)
-        .flatten()
-        .any(|condition| condition.type_ == "Ready" && condition.status == "True")
+    node.is_ready() && node.boot_id() == Some(boot_id)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::NodeExt as _;
 use api_types::names::{
     ANNOTATION_CLAIMED_BY, ANNOTATION_CORDONED_BY, LABEL_NODE, LABEL_OPERATION, LABEL_REBOOT,
 };
@@ -152,12 +153,7 @@ impl World<NodeOp> {
     /// Waits until the node is Ready.
     pub async fn wait_until_ready(&self, name: &str) {
         self.eventually(&format!("node {name} is Ready"), async || {
-            let status = self.node(name).await.status?;
-            status
-                .conditions?
-                .into_iter()
-                .any(|found| found.type_ == "Ready" && found.status == "True")
-                .then_some(())
+            self.node(name).await.is_ready().then_some(())
         })
         .await;
     }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use e2e::objects;
 use e2e::wait::eventually;
+use e2e::world::is_ready;
 use futures::StreamExt as _;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
@@ -114,14 +115,4 @@ async fn watch(pods: Api<Pod>, fewest: Arc<AtomicUsize>) {
             fewest.fetch_min(ready.len(), Ordering::SeqCst);
         }
     }
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    pod.metadata.deletion_timestamp.is_none()
-        && pod
-            .status
-            .iter()
-            .flat_map(|status| status.conditions.iter().flatten())
-            .filter(|condition| condition.type_ == "Ready")
-            .any(|condition| condition.status == "True")
 }

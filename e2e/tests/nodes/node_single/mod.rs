@@ -11,7 +11,7 @@ use e2e::cluster::Cluster;
 use e2e::nodes::{End, NodeSpec, RealNodes};
 use e2e::operator::NAMESPACE;
 use e2e::plugin::{kairos, kairos_error};
-use e2e::world::{World, is_cordoned};
+use e2e::world::{World, is_cordoned, is_ready};
 use e2e::{objects, wait};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
@@ -169,12 +169,4 @@ async fn running(client: &Client, namespace: &str, labels: &str) -> String {
     .await;
     assert!(runs, "{labels}: {found:#?}");
     found[0].uid().unwrap()
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    pod.status
-        .iter()
-        .flat_map(|status| &status.conditions)
-        .flatten()
-        .any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }

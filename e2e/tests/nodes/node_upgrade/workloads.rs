@@ -7,6 +7,7 @@ use api_types::nodeop::NodeReason;
 use api_types::nodeopupgrade::UpgradePhase;
 use e2e::images::Upgrade;
 use e2e::objects;
+use e2e::world::is_ready;
 use futures::StreamExt as _;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
@@ -116,13 +117,4 @@ async fn fewest_ready(
     let all_ready = async || *receiver.borrow();
     fixture.world.eventually(&what, all_ready).await;
     receiver
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    pod.metadata.deletion_timestamp.is_none()
-        && pod
-            .status
-            .iter()
-            .flat_map(|status| status.conditions.iter().flatten())
-            .any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }

@@ -165,7 +165,7 @@ fn follow_pod<'a>(
 fn record_progress(decision: &mut Decision<'_>, pod: &Pod) -> ArtifactPhase {
     let status = &mut decision.status;
     status.builder_pod_uid = pod.uid();
-    status.builder_node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
+    status.builder_node = pod.node_name().map(str::to_owned);
     status.steps = pod_status::started_steps(pod);
     status.step = if status.steps.is_empty() {
         None

@@ -203,7 +203,7 @@ pub(crate) fn held_by_sidecar<'a>(pod: &'a Pod, own: &[Container]) -> Option<Hel
         .map(|container| terminated(status_of(pod, &container.name)?))
         .collect::<Option<_>>()?;
     let has_succeeded = exits.iter().all(|exit| exit.exit_code == 0);
-    let restart_policy = pod.spec.as_ref()?.restart_policy.as_deref();
+    let restart_policy = pod.restart_policy();
     if pod.is_terminal() || !has_succeeded && restart_policy != Some("Never") {
         return None;
     }
