@@ -83,7 +83,7 @@ mod tests {
             |upgrade| upgrade.spec["upgradeActive"] = json!(false),
             |upgrade| upgrade.status.covered_by = Some("team/later".to_owned()),
             |upgrade| {
-                upgrade.status.accepted = serde_saphyr::from_str("supersededBy: a/b").unwrap()
+                upgrade.status.accepted = serde_saphyr::from_str("supersededBy: a/b").unwrap();
             },
         ];
         for change in changes {

@@ -95,7 +95,7 @@ fn updated(name: &str, before: &NodeStatus, node: Option<&Node>) -> Option<NodeS
     } else {
         before.fallback.clone()
     };
-    let has_just_returned = is_down(before) && node.is_some_and(|node| node.is_ready());
+    let has_just_returned = is_down(before) && node.is_some_and(Node::is_ready);
     let has_just_left = may_be_rolled_back(before) && node.is_some_and(is_rolled_back);
     if fallback == before.fallback && !has_just_returned && !has_just_left {
         return None;

@@ -219,7 +219,7 @@ fn failed(
     });
     if let Some(terminated) = in_other_boot {
         let mut why = Explanation::from(result(terminated));
-        why.cause = why.cause.trim_start_matches("node-agent: ").to_owned();
+        why.cause = why.cause.replacen("node-agent: ", "", 1);
         set_warning(entry, NodeReason::Rebooted, None);
         return StepOutcome::failed(FailureReason::Rebooted, why);
     }

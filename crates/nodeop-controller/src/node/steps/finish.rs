@@ -350,7 +350,7 @@ fn ending(spec: &NodeOpSpec, entry: &NodeStatus, outcome: &StepOutcome) -> Endin
 
 /// Returns the state of a node that has failed in this step.
 fn state_after(step: Option<NodeStep>, node: Option<&Node>) -> NodeState {
-    let is_ready = node.is_some_and(|node| node.is_ready());
+    let is_ready = node.is_some_and(Node::is_ready);
     match step {
         None | Some(NodeStep::Preflight | NodeStep::Waiting) => NodeState::NotStarted,
         Some(NodeStep::Draining | NodeStep::Starting) => NodeState::Unchanged,

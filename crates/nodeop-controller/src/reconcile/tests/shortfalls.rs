@@ -56,7 +56,7 @@ mod next_node {
                 world.patch(
                     &owner_path("Deployment", "web"),
                     json!({"spec": {"replicas": 2}}),
-                )
+                );
             },
             |world| world.remove(&owner_path("Deployment", "web")),
             |world| {
