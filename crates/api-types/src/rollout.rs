@@ -86,10 +86,10 @@ impl Rollout {
     /// Returns what `excludeNodes` of a later NodeOp has for a node that is done. If new nodes are
     /// included, that is its UID, so that a Node that registers again counts as new.
     pub fn exclusion(&self, name: &str, entry: &NodeStatus) -> String {
-        let uid = entry.internal.node_uid.as_deref();
-        uid.filter(|_| self.include_new_nodes)
-            .unwrap_or(name)
-            .to_owned()
+        match &entry.internal.node_uid {
+            Some(uid) if self.include_new_nodes => uid.clone(),
+            _ => name.to_owned(),
+        }
     }
 
     /// Returns the seconds for which a node waits for workloads. 0 means that it does not.

@@ -87,7 +87,7 @@ impl World {
             || self.history.request(operation).spec()["workloadTimeoutSeconds"] == 0
     }
 
-    /// Returns `true` if a node has the cordon of a failure, or runs an image that has failed on it.
+    /// Returns `true` if a node has the cordon of a failure, or runs an image that failed on it.
     fn needs_repair(&self, node: &str) -> bool {
         let record = &self.history.nodes[node];
         record.cordon == Some(Cordon::MarksFailure)

@@ -235,9 +235,10 @@ fn describe(
         let next_step = fallback
             .map(|fallback| fallback.describe(name))
             .or(next_step);
-        let afterward = node
-            .filter(|_| entry.state == Some(NodeState::Down))
-            .and_then(|_| advice::for_down_node(purpose, name, entry));
+        let afterward = match node.and(entry.state) {
+            Some(NodeState::Down) => advice::for_down_node(purpose, name, entry),
+            _ => None,
+        };
         let rest = [facts, next_step, afterward];
         let rest = sentences(rest.iter().flatten().map(String::as_str));
         if rest.is_empty() {

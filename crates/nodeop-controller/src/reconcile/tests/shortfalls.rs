@@ -48,7 +48,8 @@ mod next_node {
         let endings: [fn(&mut World); 8] = [
             |world| add_unready_pod(world, "Deployment", "web-3", "c"),
             |world| {
-                let stuck = json!({"metadata": {"deletionTimestamp": world.now(), "finalizers": ["x"]},
+                let stuck = json!({
+                    "metadata": {"deletionTimestamp": world.now(), "finalizers": ["x"]},
                     "status": {"phase": "Failed"}});
                 add_pod(world, "Deployment", "web-3", "c", &stuck);
             },
