@@ -1,5 +1,5 @@
 # Each alert fires, stays and resolves, and related series raise none. Run `cargo xtask test --observe`.
-rule_files: [../../../../charts/kairos-operator/alerts/artifact.yaml]
+rule_files: [../../../../../charts/kairos-operator/alerts/artifact.yaml]
 evaluation_interval: 1m
 tests:
 - name: one build stays failed until it is retried, and one is corrected at once

@@ -1,5 +1,5 @@
 # Each alert fires, stays and resolves, and related series raise none. Run `cargo xtask test --observe`.
-rule_files: [../../../../charts/kairos-operator/alerts/controllers.yaml]
+rule_files: [../../../../../charts/kairos-operator/alerts/controllers.yaml]
 evaluation_interval: 1m
 tests:
 - name: two sites go offline on Saturday night, one in a reboot, and each raises one alert until Monday

@@ -1,5 +1,5 @@
 # Each alert fires, stays and resolves, and related series raise none. Run `cargo xtask test --observe`.
-rule_files: [../../../../charts/kairos-operator/alerts/labeller.yaml]
+rule_files: [../../../../../charts/kairos-operator/alerts/labeller.yaml]
 evaluation_interval: 1m
 tests:
 - name: nodes run their passive and recovery systems until they are repaired

@@ -1,5 +1,5 @@
 # Each alert fires, stays and resolves, and related series raise none. Run `cargo xtask test --observe`.
-rule_files: [../../../../charts/kairos-operator/alerts/nodeop.yaml]
+rule_files: [../../../../../charts/kairos-operator/alerts/nodeop.yaml]
 evaluation_interval: 1m
 tests:
 - name: a failure alerts across a restart and until a retry, once for each node or else for the object
