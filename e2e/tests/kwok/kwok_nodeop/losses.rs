@@ -255,6 +255,8 @@ async fn quota_below_replicas_stops_nothing() {
 async fn pdb_that_selects_job_is_quoted() {
     let shop = Shop::start(2).await;
     shop.app.create::<Deployment>(web(2)).await;
+    // The Job's Pod has the same labels, so the replicas would spread around it.
+    shop.wait_for_pods(2).await;
     let pod = json!({"metadata": {"labels": {"app": "web"}},
         "spec": {"restartPolicy": "Never", "containers": [{"name": "migrate", "image": "web"}]}});
     let job = json!({"metadata": {"name": "migrate"}, "spec": {"template": pod}});
@@ -270,7 +272,6 @@ async fn pdb_that_selects_job_is_quoted() {
             "--timeout=4m",
         ])
         .await;
-    shop.wait_for_pods(2).await;
     shop.upgrade().await;
     shop.play(async {
         let cause = "jobs.batch does not implement the scale subresource";
