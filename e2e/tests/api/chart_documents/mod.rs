@@ -303,12 +303,9 @@ async fn start(fixture: &Fixture) -> Vec<e2e::supervisor::ProcessHandle> {
 async fn objects(shell: &Shell) {
     let examples = ["nodeop", "nodeopupgrade", "osartifact", "etcd-snapshot"]
         .map(|name| format!(" -f deploy/examples/{name}.yaml"));
-    shell
-        .run(
-            "the examples",
-            &format!("kubectl apply{}", examples.concat()),
-        )
-        .await;
+    let web = "kubectl create deployment web --image=web --replicas=0 --dry-run=client -o yaml";
+    let apply = format!("{web} | kubectl apply -f -{}", examples.concat());
+    shell.run("the examples", &apply).await;
 }
 
 /// Completes a manifest that has only a part of a spec. The page decides its kind.
