@@ -1,9 +1,9 @@
 # Starts the rollback watchdog for init.sh, as Kairos and systemd would: both the script and its
 # command line come from the cloud config that the node agent has written.
 start_watchdog() {
-    config=/oem/95_upgrade_watchdog.yaml
+    config=/oem/95_rollback_watchdog.yaml
     [ -e "$config" ] || return 0
-    script=/run/upgrade-watchdog/watchdog.sh
+    script=/run/rollback-watchdog/watchdog.sh
     mkdir -p "${script%/*}"
     sed -n "\\|- path: $script\$|,/^      commands:/ s/^ \\{12\\}//p" "$config" > "$script"
     command=$(sed -n 's/^ *ExecStart=//p' "$config")

@@ -120,7 +120,7 @@ async fn watchdog_leftovers(fixture: &mut Fixture) -> String {
     let machine = &fixture.machine;
     let is_gone = wait::within(DISARM_TIMEOUT, async || {
         let found = machine.run("ls /oem").await.unwrap();
-        !found.contains("95_upgrade_watchdog.yaml")
+        !found.contains("95_rollback_watchdog.yaml")
     })
     .await;
     assert!(is_gone, "the watchdog has not removed itself");

@@ -19,9 +19,9 @@ pub const OEM_ENVIRONMENT: &str = "oem/grubenv";
 pub const ACTIVE_ENTRY: &str = "cos";
 /// Exists while the rollback watchdog keeps the variables of a fallback set as a precaution. It
 /// does so from the second boot of a new image, and clears them when the node has proven itself.
-const PRECAUTION: &str = "run/upgrade-watchdog/precaution";
+const PRECAUTION: &str = "run/rollback-watchdog/precaution";
 /// Exists once a rollback has begun to set the same variables. The watchdog then leaves them set.
-pub const ROLLBACK: &str = "run/upgrade-watchdog/rollback";
+pub const ROLLBACK: &str = "run/rollback-watchdog/rollback";
 
 /// GRUB reads only the first of these environment blocks that exists.
 const ENVIRONMENTS: [&str; 3] = [

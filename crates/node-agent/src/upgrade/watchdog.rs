@@ -18,11 +18,11 @@ use crate::files::write_atomically;
 pub const SCRIPT: &str = include_str!("watchdog.sh");
 
 /// The cloud config that starts the watchdog. Removing it stops the watchdog.
-const CONFIG: &str = "oem/95_upgrade_watchdog.yaml";
+const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
 /// The directory for state that the watchdog and the upgrade share across reboots.
-const STATE_DIRECTORY: &str = "usr/local/.kairos/upgrade-watchdog";
+const STATE_DIRECTORY: &str = "usr/local/.kairos/rollback-watchdog";
 /// Where the watchdog of a control-plane node reports whether the node has a network.
-const NETWORK: &str = "run/upgrade-watchdog/network";
+const NETWORK: &str = "run/rollback-watchdog/network";
 /// Time that the operator gets on top of the timeout of the verification, to start it and to record
 /// its result on the Node.
 const VERIFY_MARGIN_SECONDS: u32 = 120;
@@ -173,7 +173,7 @@ stages:
   initramfs:
     - name: Start the watchdog
       files:
-        - path: /run/systemd/system/upgrade-watchdog.service
+        - path: /run/systemd/system/rollback-watchdog.service
           permissions: 0644
           content: |
             [Unit]
@@ -181,14 +181,14 @@ stages:
             [Service]
             Restart=on-failure
             StandardOutput=journal+console
-            ExecStart=/bin/sh /run/upgrade-watchdog/watchdog.sh watch {join} {verify} {arguments}
-        - path: /run/upgrade-watchdog/watchdog.sh
+            ExecStart=/bin/sh /run/rollback-watchdog/watchdog.sh watch {join} {verify} {arguments}
+        - path: /run/rollback-watchdog/watchdog.sh
           permissions: 0600
           content: |
             {script}
       commands:
         - mkdir -p /run/systemd/system/multi-user.target.wants
-        - ln -sf ../upgrade-watchdog.service /run/systemd/system/multi-user.target.wants/
+        - ln -sf ../rollback-watchdog.service /run/systemd/system/multi-user.target.wants/
 "
     )
 }

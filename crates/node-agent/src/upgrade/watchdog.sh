@@ -31,14 +31,14 @@ boot_previous_image() {
 # Boots the previous image of a Kairos node again, unless the node joins its cluster with the new
 # image and the operator verifies it.
 # An upgrade installs this POSIX shell script on the node. See docs/decisions/watchdog.md.
-# To stop it, run: rm /oem/95_upgrade_watchdog.yaml
+# To stop it, run: rm /oem/95_rollback_watchdog.yaml
 set -u
 umask 077
 # On the node, this is empty.
 host=${HOST_DIR:-}
-config=$host/oem/95_upgrade_watchdog.yaml
-notes=$host/usr/local/.kairos/upgrade-watchdog
-credentials=$host/run/upgrade-watchdog
+config=$host/oem/95_rollback_watchdog.yaml
+notes=$host/usr/local/.kairos/rollback-watchdog
+credentials=$host/run/rollback-watchdog
 boot=$(cat "$host/proc/sys/kernel/random/boot_id")
 mkdir -p "$credentials"
 
@@ -205,7 +205,7 @@ expire() {
     elif [ $((due - now)) -le $((2 * settle)) ] && [ $((now - announced)) -ge 60 ]; then
         announced=$now
         echo "this node $problem with its new system, and boots the previous image in" \
-            "$(((due - now + 59) / 60)) min; to keep the new one, run: rm /oem/95_upgrade_watchdog.yaml"
+            "$(((due - now + 59) / 60)) min; to keep the new one, run: rm /oem/95_rollback_watchdog.yaml"
     fi
 }
 

@@ -73,7 +73,7 @@ fn wrong_result_fails_every_retry() {
         assert_fails(&node.run(APPLY), problem, disk);
         assert_fails(&node.run_again(APPLY), problem, "");
         assert_fails(&node.run_again(ALLOWED), problem, "");
-        assert!(!node.path("host/oem/95_upgrade_watchdog.yaml").exists());
+        assert!(!node.path("host/oem/95_rollback_watchdog.yaml").exists());
     }
 }
 
@@ -227,7 +227,7 @@ fn allow_turns_boot_checks_into_warnings() {
         node.write("host/oem/grubenv", environment);
         assert_unconfirmed(&node.run(APPLY), problem, "Active slot: a new system");
         assert_unconfirmed(&node.run_again(APPLY), problem, "");
-        assert!(!node.path("host/oem/95_upgrade_watchdog.yaml").exists());
+        assert!(!node.path("host/oem/95_rollback_watchdog.yaml").exists());
         let outcome = node.run_again(ALLOWED);
         assert!(warning(&outcome).unwrap().contains(problem), "{outcome:?}");
     }

@@ -11,7 +11,7 @@ use crate::{rollback, space, trusted_boot};
 
 const PREFLIGHT: &[&str] = &["preflight", "active"];
 const APPLY: &[&str] = &["run", "active", "--"];
-const STATE_DIRECTORY: &str = "host/usr/local/.kairos/upgrade-watchdog";
+const STATE_DIRECTORY: &str = "host/usr/local/.kairos/rollback-watchdog";
 
 /// A situation, the keys in the release files of the node and the image, and the node's role.
 #[rustfmt::skip]

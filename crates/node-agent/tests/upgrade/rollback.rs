@@ -446,10 +446,10 @@ mod automatic {
     #[test]
     fn watchdog_is_told_before_write() {
         let node = upgraded(&[]);
-        node.write("run/upgrade-watchdog/watchdog.sh", "");
+        node.write("run/rollback-watchdog/watchdog.sh", "");
         node.0.executable(
             "host/bin/grub-editenv",
-            "#!/bin/sh\n[ -e \"$HOST_DIR/run/upgrade-watchdog/rollback\" ]\n",
+            "#!/bin/sh\n[ -e \"$HOST_DIR/run/rollback-watchdog/rollback\" ]\n",
         );
         assert_eq!(run(&node, "apply"), (0, String::new()));
     }

@@ -455,7 +455,7 @@ fn missing_watchdog_is_reported() {
     let outcome = node.0.run(&["run", "fallback-after=1800"]);
     assert_eq!(outcome.termination, format!("TrustedBoot; {cause}"));
     assert_eq!(node.0.run(&["run"]).termination, outcome.termination);
-    assert!(!node.0.path("host/oem/95_upgrade_watchdog.yaml").exists());
+    assert!(!node.0.path("host/oem/95_rollback_watchdog.yaml").exists());
     node.0
         .variables
         .push((api_types::names::ENV_PREVIEW, "yes".to_owned()));

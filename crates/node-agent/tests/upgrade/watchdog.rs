@@ -5,8 +5,8 @@ use serde_json::Value;
 
 use crate::test_node::{TestNode, read};
 
-const CONFIG: &str = "oem/95_upgrade_watchdog.yaml";
-const NETWORK: &str = "run/upgrade-watchdog/network";
+const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
+const NETWORK: &str = "run/rollback-watchdog/network";
 
 /// Creates a node on which the watchdog can be armed. The watchdog's trial run prints `facts`.
 fn test_node(facts: &str) -> TestNode {
@@ -44,10 +44,10 @@ fn upgrade_installs_watchdog_cloud_config() {
     let step = &config["stages"]["initramfs"][0];
     let content = |file: usize| step["files"][file]["content"].as_str().unwrap();
     let command =
-        format!("ExecStart=/bin/sh /run/upgrade-watchdog/watchdog.sh watch 1800 1800 {FACTS}\n");
+        format!("ExecStart=/bin/sh /run/rollback-watchdog/watchdog.sh watch 1800 1800 {FACTS}\n");
     assert!(content(0).ends_with(&command), "{}", content(0));
     assert_eq!(content(1), node_agent::upgrade::watchdog::SCRIPT);
-    let previous = node.path("host/usr/local/.kairos/upgrade-watchdog/previous-version");
+    let previous = node.path("host/usr/local/.kairos/rollback-watchdog/previous-version");
     assert_eq!(read(&previous), "v1\n");
     // Without the option, an earlier watchdog is removed and no new one is armed.
     let outcome = node.run(&["run", "active", "--"]);
@@ -153,7 +153,7 @@ fn preview_names_missing_command() {
 fn verify_reports_fallback_and_journal() {
     let node = TestNode::new();
     node.boots("root=LABEL=COS_PASSIVE cos-img/filename=/cOS/passive.img upgrade_failure");
-    let notes = "host/usr/local/.kairos/upgrade-watchdog";
+    let notes = "host/usr/local/.kairos/rollback-watchdog";
     node.write(&format!("{notes}/boots"), "boot\n");
     let message = "FellBack v1; v2 did not join the cluster. The node is back on v1.\nnext step: \
         Do not reboot it. Set spec.image to a working image.";
@@ -163,7 +163,7 @@ fn verify_reports_fallback_and_journal() {
         "starting\nfailed to run Kubelet: no such flag\n",
     );
     let outcome = node.run(&["verify"]);
-    let log = "cluster. Its log is in /usr/local/.kairos/upgrade-watchdog/journal.";
+    let log = "cluster. Its log is in /usr/local/.kairos/rollback-watchdog/journal.";
     assert_eq!(
         (outcome.status, outcome.termination),
         (1, message.replace("cluster.", log))
@@ -181,8 +181,11 @@ fn node_that_joined_is_not_said_otherwise() {
     ] {
         let node = TestNode::new();
         node.boots("root=LABEL=COS_PASSIVE cos-img/filename=/cOS/passive.img upgrade_failure");
-        node.write("host/usr/local/.kairos/upgrade-watchdog/boots", "boot\n");
-        node.write("host/usr/local/.kairos/upgrade-watchdog/verification", note);
+        node.write("host/usr/local/.kairos/rollback-watchdog/boots", "boot\n");
+        node.write(
+            "host/usr/local/.kairos/rollback-watchdog/verification",
+            note,
+        );
         let message = node.run(&["verify"]).termination;
         assert!(message.contains(expected), "{message}");
     }
@@ -215,7 +218,7 @@ fn verify_waits_for_control_plane_network() {
         node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
         node.write(&format!("host/{CONFIG}"), &format!("watch {FACTS}\n"));
         node.write(
-            "host/usr/local/.kairos/upgrade-watchdog/previous-version",
+            "host/usr/local/.kairos/rollback-watchdog/previous-version",
             "v1\n",
         );
         node.write(&format!("host/{NETWORK}"), network);
@@ -235,7 +238,7 @@ pub(crate) fn lose_network(node: &TestNode) {
     node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
     node.write(&format!("host/{CONFIG}"), &format!("watch {FACTS}\n"));
     node.write(
-        "host/usr/local/.kairos/upgrade-watchdog/previous-version",
+        "host/usr/local/.kairos/rollback-watchdog/previous-version",
         "v1\n",
     );
     node.write(&format!("host/{NETWORK}"), "unknown");

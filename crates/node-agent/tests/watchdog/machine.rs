@@ -13,7 +13,7 @@ use kairos_host::commands::Commands;
 use node_agent::container::{Container, Linux};
 use node_agent::upgrade::watchdog::SCRIPT;
 
-pub(crate) const CONFIG: &str = "oem/95_upgrade_watchdog.yaml";
+pub(crate) const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
 pub(crate) const ASSESSMENT: &str = "run/initramfs/cos-state/boot_assessment";
 
 /// The preamble of every fake. Fakes that write count down to a power failure, which kills all
@@ -257,7 +257,7 @@ impl Machine {
         let before = self.read("proc/sys/kernel/random/boot_id");
         self.write("proc/sys/kernel/random/boot_id", &format!("b{before}"));
         self.write("proc/uptime", "60.00 100.00\n");
-        fs::remove_dir_all(self.path("run/upgrade-watchdog")).ok();
+        fs::remove_dir_all(self.path("run/rollback-watchdog")).ok();
         let state = "/dev/vda3 /run/initramfs/cos-state ext4 ro,relatime 0 0\n";
         self.write("proc/mounts", state);
         self.write(

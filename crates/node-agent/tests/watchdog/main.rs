@@ -9,7 +9,7 @@ use api_types::agent::{UpgradeCode, UpgradeStage};
 use machine::{ASSESSMENT, CONFIG, Machine, System};
 
 /// The file in which the watchdog of a control-plane node reports its network state.
-const NETWORK: &str = "run/upgrade-watchdog/network";
+const NETWORK: &str = "run/rollback-watchdog/network";
 const LIMIT: u32 = 1800;
 /// The watchdog's polling interval, in seconds.
 const STEP: u32 = LIMIT / 15;
@@ -78,7 +78,7 @@ fn unjoined_node_falls_back_permanently() {
         let boots = [(); 3].map(|()| machine.boot().0);
         assert_eq!(boots, [System::Previous; 3]);
         assert_eq!(machine.read(CONFIG), "");
-        let journal = machine.read("usr/local/.kairos/upgrade-watchdog/journal");
+        let journal = machine.read("usr/local/.kairos/rollback-watchdog/journal");
         assert!(journal.contains("Kubelet"), "{journal}");
     }
 }
@@ -90,7 +90,7 @@ fn console_announces_fallback_and_how_to_cancel() {
     let first = output.lines().next().unwrap();
     assert!(first.contains(" 9 min"), "{output}");
     assert!(
-        first.ends_with("run: rm /oem/95_upgrade_watchdog.yaml"),
+        first.ends_with("run: rm /oem/95_rollback_watchdog.yaml"),
         "{output}"
     );
     let machine = upgraded("0 absent");
@@ -264,9 +264,9 @@ fn reads_kubeconfigs_of_all_distributions() {
 mod verification {
     use super::*;
 
-    const NOTE: &str = "usr/local/.kairos/upgrade-watchdog/verification";
+    const NOTE: &str = "usr/local/.kairos/rollback-watchdog/verification";
     /// The file with which a rollback announces itself.
-    const ROLLBACK: &str = "run/upgrade-watchdog/rollback";
+    const ROLLBACK: &str = "run/rollback-watchdog/rollback";
 
     #[test]
     #[ignore = "a long simulation, which `cargo xtask test model` runs"]

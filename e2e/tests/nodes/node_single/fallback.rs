@@ -20,7 +20,7 @@ const ANNOTATION: &str = "operator.kairos.io/pending-verification";
 pub(crate) async fn verified_image_is_kept(nodes: &RealNodes) {
     let node = nodes.get(NODE).unwrap();
     wait::eventually("the watchdog has seen the verification", async || {
-        let seen = node.written_file("usr/local/.kairos/upgrade-watchdog/verification")?;
+        let seen = node.written_file("usr/local/.kairos/rollback-watchdog/verification")?;
         (seen == "done\n").then_some(())
     })
     .await;
