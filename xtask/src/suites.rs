@@ -50,7 +50,10 @@ pub(crate) const HARNESS: &str = "harness";
 pub(crate) const IGNORED: &str = "ignored";
 
 /// The files without a cluster that start a binary which a minimal system lacks.
-pub(crate) const REQUIREMENTS: [(&str, Requirement); 1] = [(IGNORED, ("mke2fs", "e2fsprogs"))];
+pub(crate) const REQUIREMENTS: [(&str, Requirement); 2] = [
+    (IGNORED, ("mke2fs", "e2fsprogs")),
+    (IGNORED, ("rsync", "rsync")),
+];
 
 /// Tests that need a real Kairos binary. They are opt-in, and run if `--kairos-tools` supplies it.
 pub(crate) struct OptIn {

@@ -14,6 +14,8 @@
 //! | [`reboot`], `power` | decide when to request or force a reboot, and perform it |
 //! | [`upgrade`] | installs the container's image on the node, and arms the rollback watchdog |
 //! | [`rollback`] | makes the node boot its passive image |
+//! | `image_files` | gives the previous image its files in persistent directories back |
+//! | `hooks` | installs the cloud configs that act in later boots |
 //! | `control_plane` | finds the control-plane components that have to be back after an upgrade |
 //! | `datastore` | decides whether the previous image can read the node's datastore |
 //! | `passive_boot` | finds the extensions and kernel arguments that the previous image lacks |
@@ -32,7 +34,9 @@ mod control_plane;
 mod datastore;
 mod enter;
 mod files;
+mod hooks;
 pub mod image;
+mod image_files;
 mod last_upgrade;
 mod log;
 mod passive_boot;
@@ -74,6 +78,8 @@ pub enum Step {
     Upgrade(upgrade::UpgradeArgs),
     /// Runs one step of a rollback to the passive image of the host.
     Rollback(rollback::RollbackArgs),
+    /// Takes back the files of a newer image. Runs on a node that has booted its passive image.
+    RestoreFiles,
     /// Executes a host command, chrooted into the host's mounted root file system.
     Chroot(ChrootArgs),
     /// Executes a host command in the host's namespaces.
@@ -90,6 +96,7 @@ pub fn main() -> anyhow::Result<ExitCode> {
         Step::Image(args) => image::check(args)?,
         Step::Upgrade(args) => return container::run(|container| upgrade::run(args, container)),
         Step::Rollback(args) => return container::run(|container| rollback::run(args, container)),
+        Step::RestoreFiles => image_files::run()?,
         Step::Chroot(args) => chroot::run(args)?,
         Step::Enter(args) => enter::run(args)?,
     }

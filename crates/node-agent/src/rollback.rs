@@ -16,6 +16,7 @@ use kairos_host::root::HostRoot;
 use crate::container::{Container, Exit};
 use crate::control_plane::{self, ComponentList};
 use crate::datastore::{Downgrade, has_datastore, kubernetes_downgrade};
+use crate::image_files::ImageFiles;
 use crate::last_upgrade::{self, PreviousImage};
 use crate::passive_boot;
 use crate::pe::PeFile;
@@ -107,7 +108,12 @@ fn run_step(args: &RollbackArgs, container: &Container<'_>) -> Result<Exit, Exit
                     USE_CONSOLE,
                 ));
             }
-            let warning = verify_components(container, &host)?;
+            // A warning also reaches the status of an upgrade that rolls back automatically.
+            let files = ImageFiles::new(&host).describe_restored(&*loader);
+            let warning = files
+                .into_iter()
+                .chain(verify_components(container, &host)?)
+                .reduce(|first, second| format!("{first} {second}"));
             let text = "The node runs its previous image, and boots it until the next upgrade.";
             let version = describe_system(&host)?;
             Ok(Exit::success(StepResult {

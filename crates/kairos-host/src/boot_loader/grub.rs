@@ -47,6 +47,20 @@ pub fn image_path(slot: Slot) -> String {
     format!("{STATE}/cOS/{slot}.img")
 }
 
+/// Returns the ID of the passive image, if the host has booted it. Unlike
+/// [`BootLoader::image_id`], this works in the stage `initramfs`, where immucore covers [`STATE`]
+/// with the /run of the initramfs.
+pub fn booted_passive_id(host: &HostRoot) -> Option<ImageId> {
+    read_id(host, "dev/disk/by-label/COS_PASSIVE")
+}
+
+fn read_id(host: &HostRoot, path: &str) -> Option<ImageId> {
+    let image = File::open(host.join(path)).ok()?;
+    let mut uuid = vec![0; 16];
+    image.read_exact_at(&mut uuid, UUID_OFFSET).ok()?;
+    Some(ImageId(uuid))
+}
+
 /// Returns the path of the environment block whose `saved_entry` makes the host boot a system other
 /// than the active one by default, if there is such a block. The path is relative to the host's
 /// root.
@@ -135,10 +149,7 @@ impl BootLoader for Grub<'_> {
     }
 
     fn image_id(&self, slot: Slot) -> Option<ImageId> {
-        let image = File::open(self.host.join(&image_path(slot))).ok()?;
-        let mut uuid = vec![0; 16];
-        image.read_exact_at(&mut uuid, UUID_OFFSET).ok()?;
-        Some(ImageId(uuid))
+        read_id(self.host, &image_path(slot))
     }
 
     fn can_fall_back(&self) -> bool {

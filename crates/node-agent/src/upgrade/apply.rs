@@ -22,7 +22,8 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use api_types::agent::{
-    NodeRole, StepResult, UpgradeCode, UpgradeStage, WatchdogBlocker, watchdog_armed,
+    MOUNTED_AGENT_PATH, NodeRole, StepResult, UpgradeCode, UpgradeStage, WatchdogBlocker,
+    watchdog_armed,
 };
 use api_types::names::{ENV_NODE_IS_UNVERIFIED, ENV_NODE_RUNS_FAILED_SYSTEM};
 use kairos_host::boot::BootState;
@@ -40,6 +41,7 @@ use crate::cause::disk_error_first;
 use crate::container::Exit;
 use crate::control_plane;
 use crate::files::{remove_file, write_atomically};
+use crate::image_files::ImageFiles;
 use crate::last_upgrade::{LastUpgrade, PreviousImage};
 use crate::passive_boot;
 
@@ -399,16 +401,37 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
         Written::Now
     };
     let findings = installed::active_system(target, &before, written);
-    let outcome = installed::conclude(target, &before, findings);
-    if let Outcome::Failed(_) = outcome {
+    let mut outcome = installed::conclude(target, &before, findings);
+    let Outcome::Installed { warnings } = &mut outcome else {
         // Remove the record, so that a retry runs kairos-agent again.
         remove_file(&record_path)?;
-    } else if let Err(error) = fs::write(&record_path, format!("{record}\n")) {
+        return Ok(outcome);
+    };
+    if written == Written::Now {
+        warnings.extend(save_files(target));
+    }
+    if let Err(error) = fs::write(&record_path, format!("{record}\n")) {
         commands.log(&format!(
             "failed to record the upgrade in /{WRITTEN_IMAGE_FILE}: {error}"
         ));
     }
     Ok(outcome)
+}
+
+/// Saves the node's files that the image is going to replace. Returns a warning about those that
+/// the previous image will not get back.
+fn save_files(target: &Target<'_>) -> Option<String> {
+    let passive = target.boot_loader().image_id(Slot::Passive)?;
+    let [image, agent] =
+        [kairos_agent::SOURCE, MOUNTED_AGENT_PATH].map(|path| target.image_root.join(path));
+    let directories = match ImageFiles::new(&target.node_root).save(&image, &agent, passive) {
+        Ok(left_out) if left_out.is_empty() => return None,
+        Ok(left_out) => left_out.join(", "),
+        Err(error) => format!("all persistent directories ({error:#})"),
+    };
+    Some(format!(
+        "After a fallback or a rollback, the image's files would stay in {directories}."
+    ))
 }
 
 /// Runs kairos-agent for the active system, and returns its failure, if there is one.

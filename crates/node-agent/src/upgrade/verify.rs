@@ -9,6 +9,7 @@ use super::target::{Comparison, Target};
 use super::watchdog::{self, Milestone, Network};
 use crate::container::Exit;
 use crate::control_plane::{self, ComponentList};
+use crate::image_files::ImageFiles;
 
 /// The wait for the network is `NETWORK_ATTEMPTS` times `NETWORK_INTERVAL`, two minutes. The
 /// minimum of `verifyTimeoutSeconds` is longer.
@@ -49,8 +50,12 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
             let log = watchdog::saved_journal(target)
                 .map(|path| format!(" Its log is in {path}."))
                 .unwrap_or_default();
+            let files = ImageFiles::new(&target.node_root)
+                .describe_restored(&*target.boot_loader())
+                .map(|files| format!(" {files}"))
+                .unwrap_or_default();
             Some(format!(
-                "{new} {problem}.{log} The node is back on {previous}."
+                "{new} {problem}.{log} The node is back on {previous}.{files}"
             ))
         }
         BootState::Recovery | BootState::LiveCd => Some(format!(

@@ -9,6 +9,7 @@
 mod cluster;
 mod control_plane;
 mod digest;
+mod image_files;
 mod installed;
 mod machines;
 mod messages;
