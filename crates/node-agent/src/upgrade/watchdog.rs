@@ -12,13 +12,14 @@ use kairos_host::boot_loader::grub;
 use kairos_host::root::HostRoot;
 
 use super::target::Target;
-use crate::files::write_atomically;
+use crate::hooks;
 
 /// The watchdog as it runs on the node.
 pub const SCRIPT: &str = include_str!("watchdog.sh");
 
 /// The cloud config that starts the watchdog. Removing it stops the watchdog.
 const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
+const HOOK: &str = "95_rollback_watchdog.yaml";
 /// The directory for state that the watchdog and the upgrade share across reboots.
 const STATE_DIRECTORY: &str = "usr/local/.kairos/rollback-watchdog";
 /// Where the watchdog of a control-plane node reports whether the node has a network.
@@ -140,7 +141,7 @@ pub(super) fn arm(
             .and_then(|()| fs::write(notes.join("previous-version"), format!("{version}\n"))),
     );
     let config = cloud_config(timeouts, arguments.trim_end());
-    if let Err(error) = write_atomically(&node.join(CONFIG), config.as_bytes()) {
+    if let Err(error) = hooks::install(node, HOOK, &config) {
         commands.log(&format!("failed to write /{CONFIG}: {error}"));
         return Ok(Some(WatchdogBlocker::OemReadOnly));
     }
@@ -149,7 +150,7 @@ pub(super) fn arm(
 
 /// Stops the watchdog of an earlier upgrade, if any, and removes its state files.
 pub(super) fn disarm(target: &Target<'_>) {
-    drop(fs::remove_file(target.node_root.join(CONFIG)));
+    hooks::remove(&target.node_root, HOOK);
     drop(fs::remove_dir_all(target.node_root.join(STATE_DIRECTORY)));
 }
 
@@ -163,6 +164,9 @@ pub(crate) fn announce_rollback(host: &HostRoot) {
 
 /// Returns the cloud config that starts the watchdog. It uses initramfs, the only Kairos stage that
 /// runs before systemd reads its units.
+///
+/// The unit has no default dependencies, so that it also starts if a later stage hangs. At a
+/// shutdown, it gets SIGTERM while its files are still mounted.
 fn cloud_config(timeouts: Timeouts, arguments: &str) -> String {
     let Timeouts { join, verify } = timeouts;
     let script = SCRIPT.trim_end().replace('\n', "\n            ");
@@ -178,7 +182,13 @@ stages:
           content: |
             [Unit]
             Description=Boots the previous image again unless the new one is verified
+            DefaultDependencies=no
+            IgnoreOnIsolate=yes
+            Conflicts=shutdown.target
+            Before=shutdown.target
+            After=oem.mount usr-local.mount
             [Service]
+            KillMode=mixed
             Restart=on-failure
             StandardOutput=journal+console
             ExecStart=/bin/sh /run/rollback-watchdog/watchdog.sh watch {join} {verify} {arguments}
@@ -187,8 +197,8 @@ stages:
           content: |
             {script}
       commands:
-        - mkdir -p /run/systemd/system/multi-user.target.wants
-        - ln -sf ../rollback-watchdog.service /run/systemd/system/multi-user.target.wants/
+        - mkdir -p /run/systemd/system/sysinit.target.wants
+        - ln -sf ../rollback-watchdog.service /run/systemd/system/sysinit.target.wants/
 "
     )
 }

@@ -36,7 +36,7 @@ set -u
 umask 077
 # On the node, this is empty.
 host=${HOST_DIR:-}
-config=$host/oem/95_rollback_watchdog.yaml
+hook=95_rollback_watchdog.yaml
 notes=$host/usr/local/.kairos/rollback-watchdog
 credentials=$host/run/rollback-watchdog
 boot=$(cat "$host/proc/sys/kernel/random/boot_id")
@@ -128,15 +128,22 @@ read_uptime() {
     now=${now%.*}
 }
 
-# Succeeds if the file in /oem exists, and belongs to this upgrade.
+# Succeeds if the hook in the directory $1 exists, and belongs to this upgrade.
 is_mine() {
-    grep -qs " $new $previous\$" "$config"
+    grep -qs " $new $previous\$" "$host$1/$hook"
+}
+
+# The second copy starts the watchdog if an invalid file has disabled /oem.
+remove_hooks() {
+    for directory in /usr/local/cloud-config /oem; do
+        ! is_mine "$directory" || rm -f "$host$directory/$hook"
+    done
 }
 
 # Succeeds if the watchdog still has its task: nobody has stopped it, the node runs the system
 # of this upgrade, and the previous image is there.
 is_needed() {
-    is_mine &&
+    is_mine /oem &&
         grep -q 'cOS/active\.img' "$host/proc/cmdline" &&
         [ "$(system_id active)" = "$new" ] && [ "$(system_id passive)" = "$previous" ]
 }
@@ -164,10 +171,8 @@ read_verification() {
     grep -qs "$verification" "$notes/verification" || echo "$verification" > "$notes/verification"
 }
 
-# Ends the watchdog for good.
-retire() {
-    echo "$*"
-    ! is_mine || rm -f "$config"
+# Lets the next boot use the new image, and exits.
+clear_precaution() {
     # A rollback sets the same boot variables as the second boot does, and they have to stay.
     if [ "$boots" -ge 2 ] && [ "$(system_id active)" = "$new" ] && [ ! -e "$credentials/rollback" ]; then
         boot_previous_image ''
@@ -177,13 +182,30 @@ retire() {
     exit 0
 }
 
+# Ends the watchdog for good.
+retire() {
+    echo "$*"
+    remove_hooks
+    clear_precaution
+}
+
+# Ends this run at a shutdown. If the node has joined in this boot and is verified, the boot was no
+# crash, and does not count against the image.
+stop() {
+    [ "$verification" = 'done' ] || exit 0
+    grep -v "$boot" "$notes/boots" > "$notes/boots.new"
+    mv "$notes/boots.new" "$notes/boots"
+    clear_precaution
+}
+
 # Boots the previous image. There is only one attempt, whatever GRUB does.
 fall_back() {
     # Reading the Node takes seconds, in which another upgrade may have started.
     if ! is_needed || is_upgrading || is_rolling_back || ! boot_previous_image yes; then
         return
     fi
-    rm -f "$config" "$credentials/precaution"
+    remove_hooks
+    rm -f "$credentials/precaution"
     echo "this node $1 with its new system, and boots the previous image again"
     set --
     for unit in kubelet k3s k3s-agent rke2-server rke2-agent k0scontroller k0sworker; do
@@ -205,13 +227,16 @@ expire() {
     elif [ $((due - now)) -le $((2 * settle)) ] && [ $((now - announced)) -ge 60 ]; then
         announced=$now
         echo "this node $problem with its new system, and boots the previous image in" \
-            "$(((due - now + 59) / 60)) min; to keep the new one, run: rm /oem/95_rollback_watchdog.yaml"
+            "$(((due - now + 59) / 60)) min; to keep the new one, run: rm /oem/$hook"
     fi
 }
 
 # The node has $seconds from the boot to join, and then $verify_seconds to be verified.
 watch() {
     seconds=$1 verify_seconds=$2 node=$3 kubeconfig=$4 role=$5 network=$6 new=$7 previous=$8 boots=0
+    # The loop reads the Node once more before it stops.
+    signal=''
+    trap 'signal=TERM' TERM
     is_needed || retire "the node does not run the system of the upgrade"
     mkdir -p "$notes"
     grep -qs "$boot" "$notes/boots" || echo "$boot" >> "$notes/boots"
@@ -260,7 +285,10 @@ watch() {
             expire "has not joined its cluster" $((2 * seconds)) "$last_joined"
             ;;
         esac
-        sleep 10
+        [ -z "$signal" ] || stop
+        # Unlike a command in the foreground, wait ends at a signal.
+        sleep 10 &
+        wait "$!"
     done
     retire "the watchdog was stopped, or another upgrade has started"
 }

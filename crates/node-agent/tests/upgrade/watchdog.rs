@@ -40,6 +40,8 @@ fn upgrade_installs_watchdog_cloud_config() {
     );
     let text = read(&node.path("host").join(CONFIG));
     assert!(text.starts_with("#cloud-config\n"));
+    let second = node.path("host/usr/local/cloud-config/95_rollback_watchdog.yaml");
+    assert_eq!(read(&second), text);
     let config: Value = serde_saphyr::from_str(&text).unwrap();
     let step = &config["stages"]["initramfs"][0];
     let content = |file: usize| step["files"][file]["content"].as_str().unwrap();
@@ -53,6 +55,7 @@ fn upgrade_installs_watchdog_cloud_config() {
     let outcome = node.run(&["run", "active", "--"]);
     assert_eq!((outcome.status, &*outcome.termination), (0, ""));
     assert_eq!(read(&node.path("host").join(CONFIG)), "");
+    assert!(!second.exists());
 }
 
 #[test]

@@ -14,6 +14,7 @@ use node_agent::container::{Container, Linux};
 use node_agent::upgrade::watchdog::SCRIPT;
 
 pub(crate) const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
+pub(crate) const SECOND_CONFIG: &str = "usr/local/cloud-config/95_rollback_watchdog.yaml";
 pub(crate) const ASSESSMENT: &str = "run/initramfs/cos-state/boot_assessment";
 
 /// The preamble of every fake. Fakes that write count down to a power failure, which kills all
@@ -199,10 +200,10 @@ impl Machine {
         self.write("api", "0 joined\n");
         let facts = self.run(&["check", "node-1"]);
         assert_eq!(facts.split(' ').count(), 6, "{facts}");
-        self.write(
-            CONFIG,
-            &format!("watchdog.sh watch {seconds} {seconds} {facts}"),
-        );
+        let line = format!("watchdog.sh watch {seconds} {seconds} {facts}");
+        for config in [CONFIG, SECOND_CONFIG] {
+            self.write(config, &line);
+        }
     }
 
     /// Writes both images. Each letter stands for a file system.
@@ -269,7 +270,7 @@ impl Machine {
 
     /// Runs the watchdog in the current boot.
     pub(crate) fn watch(&self) -> String {
-        let config = self.read(CONFIG);
+        let config = self.read(CONFIG) + &self.read(SECOND_CONFIG);
         let line = config
             .lines()
             .find_map(|line| line.split_once("watchdog.sh "));

@@ -6,7 +6,7 @@
 mod machine;
 
 use api_types::agent::{UpgradeCode, UpgradeStage};
-use machine::{ASSESSMENT, CONFIG, Machine, System};
+use machine::{ASSESSMENT, CONFIG, Machine, SECOND_CONFIG, System};
 
 /// The file in which the watchdog of a control-plane node reports its network state.
 const NETWORK: &str = "run/rollback-watchdog/network";
@@ -23,6 +23,7 @@ fn upgraded(api: &str) -> Machine {
 fn leaves_alone(machine: &Machine, output: &str) {
     assert_eq!(machine.rebooted_at(), None, "{output}");
     assert_eq!(machine.read(CONFIG), "", "{output}");
+    assert_eq!(machine.read(SECOND_CONFIG), "", "{output}");
     assert_eq!(machine.boot(), (System::New, String::new()), "{output}");
 }
 
@@ -138,6 +139,14 @@ fn acts_only_in_system_of_its_upgrade() {
         let (_, output) = machine.boot();
         leaves_alone(&machine, &output);
     }
+}
+
+#[test]
+fn removing_hook_in_oem_stops_second_one() {
+    let machine = upgraded("0 absent");
+    std::fs::remove_file(machine.path(CONFIG)).unwrap();
+    let (_, output) = machine.boot();
+    leaves_alone(&machine, &output);
 }
 
 #[test]
@@ -353,6 +362,53 @@ mod verification {
     fn verified_node_falls_back_unless_it_stays_joined() {
         assert_eq!(restarted("0 joined").boot().0, System::Previous);
         let machine = upgraded("0 joined, 180 silent");
+        machine.boot();
+        assert_eq!(machine.boot().0, System::Previous);
+    }
+
+    /// Shuts a machine down as systemd does, at three minutes into each boot.
+    const SHUTDOWN: &str = "[ $now -lt 180 ] || kill -TERM $PPID\n";
+
+    #[test]
+    fn orderly_reboots_keep_verified_image() {
+        // In the second case, only the last read of the Node sees the verification.
+        for api in ["0 joined", "0 unverified, 290 joined"] {
+            let machine = upgraded(api);
+            machine.write("event", SHUTDOWN);
+            for _ in 0..4 {
+                assert_eq!(machine.boot().0, System::New, "{api}");
+                assert_ne!(machine.read(CONFIG), "", "{api}");
+            }
+        }
+    }
+
+    #[test]
+    fn crashes_count_despite_orderly_reboots_between() {
+        let machine = upgraded("0 joined");
+        let crash = "[ $now -lt 180 ] || kill -9 0\n";
+        for event in [crash, SHUTDOWN, SHUTDOWN, crash] {
+            machine.write("event", event);
+            assert_eq!(machine.boot().0, System::New);
+        }
+        assert_eq!(machine.boot().0, System::Previous);
+    }
+
+    #[test]
+    fn orderly_reboots_count_until_node_is_verified() {
+        for api in ["0 absent", "0 unverified"] {
+            let machine = upgraded(api);
+            machine.write("event", SHUTDOWN);
+            let boots = [(); 3].map(|()| machine.boot().0);
+            assert_eq!(boots, [System::New, System::New, System::Previous]);
+        }
+    }
+
+    #[test]
+    fn orderly_reboot_keeps_rollback_boot_variables() {
+        let machine = upgraded("0 joined");
+        machine.write("event", "kill -9 0\n");
+        machine.boot();
+        machine.write("event", &format!(": > $HOST_DIR/{ROLLBACK}\n{SHUTDOWN}"));
         machine.boot();
         assert_eq!(machine.boot().0, System::Previous);
     }
