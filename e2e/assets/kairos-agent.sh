@@ -79,7 +79,11 @@ if [ "$system" = active ]; then
     # one. The node agent says so after an earlier upgrade in this boot.
     if ! grep -q COS_PASSIVE "$HOST_DIR/proc/cmdline" && [ ! -e /run/stand-in-upgraded ]; then
         mv "$state/cOS/active.img" "$state/cOS/passive.img"
+        rm -rf "$state/passive.systemd"
+        [ ! -e "$state/active.systemd" ] || mv "$state/active.systemd" "$state/passive.systemd"
     fi
+    rm -rf "$state/active.systemd"
+    [ ! -e /tmp/image/etc/systemd ] || cp -a /tmp/image/etc/systemd "$state/active.systemd"
     : > /run/stand-in-upgraded
     # The ID of a system is where an ext2 file system has its UUID.
     printf '%1128s%s' '' "$(cat /proc/sys/kernel/random/uuid)" > "$state/cOS/active.img"

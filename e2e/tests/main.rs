@@ -37,6 +37,7 @@ mod nodes {
     mod kairos_build;
     mod node_agent;
     mod node_control_plane;
+    mod node_fallback;
     mod node_kairos;
     mod node_labeller;
     mod node_network;

@@ -60,7 +60,7 @@ fi
 # As the unit of containerd 2 does. Tools that assume 1048576 open files fail on such nodes.
 # shellcheck disable=SC3045 # dash and busybox have both options.
 [ "$(ulimit -Hn)" -le 524288 ] || ulimit -n 524288
-[ ! -e /etc/node/watchdog.sh ] || . /etc/node/watchdog.sh
+[ ! -e /etc/node/stages.sh ] || . /etc/node/stages.sh
 name=$(cat /etc/hostname)
 if [ -e /etc/k0s ]; then
     . /usr/local/lib/node/k0s.sh
@@ -70,8 +70,10 @@ else
         sleep 0.1
     done
     [ ! -e /etc/node/member ] || . /usr/local/lib/node/member.sh
+    # shellcheck disable=SC2046 # A list of flags.
     supervise kubelet --config /etc/kubernetes/kubelet.yaml --kubeconfig /etc/kubernetes/kubelet.kubeconfig \
-        --hostname-override "$name" --node-ip "$(cat /etc/node/address)" &
+        --hostname-override "$name" --node-ip "$(cat /etc/node/address)" \
+        $(cat /etc/systemd/kubelet.flags 2> /dev/null) &
 fi
 supervise kube-proxy --config /etc/kubernetes/kube-proxy.yaml --hostname-override "$name" &
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 const ROLLBACK: &str = include_str!("../../assets/node/rollback.sh");
+const STAGES: &str = include_str!("../../assets/node/stages.sh");
 const SYSTEMCTL: &str = include_str!("../../assets/node/systemctl.sh");
-const WATCHDOG: &str = include_str!("../../assets/node/watchdog.sh");
 
 /// The boot state of a Kairos node, as the kernel command line shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -143,14 +143,15 @@ impl NodeSpec {
             .file("usr/sbin/grub-editenv", ROLLBACK)
     }
 
-    /// Starts the rollback watchdog at each boot, if an upgrade has armed it. That needs an image
-    /// [with its commands](crate::images::with_watchdog_commands).
+    /// Keeps /etc/systemd as Kairos does, and runs the node agent's cloud configs at each boot. An
+    /// upgrade arms the watchdog only if its image has
+    /// [the commands](crate::images::with_watchdog_commands).
     #[must_use]
     pub fn runs_watchdog(self) -> Self {
         self.can_fall_back()
             .can_roll_back()
             .file("usr/sbin/systemctl", SYSTEMCTL)
-            .file("etc/node/watchdog.sh", WATCHDOG)
+            .file("etc/node/stages.sh", STAGES)
     }
 
     fn file(mut self, path: &str, content: &str) -> Self {
