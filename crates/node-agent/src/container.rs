@@ -13,12 +13,16 @@ use anyhow::Context as _;
 use api_types::agent::StepResult;
 use api_types::names::ENV_HOST_DIR;
 use kairos_host::commands::Commands;
+use kairos_host::root::HostRoot;
 use walkdir::WalkDir;
 
 use crate::cause::disk_error_first;
 
 /// The file from which the kubelet reads the termination message.
 const TERMINATION_LOG: &str = "/dev/termination-log";
+
+/// The directories of the node in which commands are searched.
+pub(crate) const NODE_PATH: [&str; 4] = ["usr/sbin", "usr/bin", "sbin", "bin"];
 
 /// Everything that a step reads or changes. Tests point it at temporary directories.
 pub struct Container<'a> {
@@ -47,6 +51,22 @@ impl Container<'_> {
             directory.display()
         );
         Ok(directory)
+    }
+
+    /// Changes the root of this process to that of the node. Returns it with the node's commands.
+    pub(crate) fn enter_host(&self) -> anyhow::Result<(HostRoot, Commands)> {
+        let root = self.kernel.change_root(self.host_directory()?);
+        let root = root.context("failed to change the root to that of the node")?;
+        let host = HostRoot::open(&root)?;
+        let path = std::env::join_paths(NODE_PATH.map(|directory| host.join(directory)))
+            .context("failed to set PATH")?;
+        // The watchdog's script takes an empty value for the root.
+        let directory = root.to_string_lossy();
+        let commands = self
+            .commands
+            .with_variable("PATH", path)
+            .with_variable(ENV_HOST_DIR, directory.trim_end_matches('/'));
+        Ok((host, commands))
     }
 }
 

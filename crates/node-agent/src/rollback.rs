@@ -23,9 +23,6 @@ use crate::pe::PeFile;
 use crate::trusted_boot::RunningSystem;
 use crate::upgrade::watchdog;
 
-/// The directories of the node in which commands are searched.
-const NODE_PATH: [&str; 4] = ["usr/sbin", "usr/bin", "sbin", "bin"];
-
 /// Length of `sha256:` and twelve digits.
 const SHORT_DIGEST_LENGTH: usize = 19;
 
@@ -54,11 +51,7 @@ fn failure(cause: impl Into<String>, next_step: &str) -> Exit {
 }
 
 fn run_step(args: &RollbackArgs, container: &Container<'_>) -> Result<Exit, Exit> {
-    let root = container.kernel.change_root(container.host_directory()?);
-    let host = HostRoot::open(&root.context("failed to change the root to that of the node")?)?;
-    let path = std::env::join_paths(NODE_PATH.map(|directory| host.join(directory)))
-        .context("failed to set PATH")?;
-    let commands = container.commands.with_variable("PATH", path);
+    let (host, commands) = container.enter_host()?;
     let boot = Boot::read(&host)?;
     let loader = boot_loader::detect(&host, &boot);
     let check_scope = || match &args.installed_for {

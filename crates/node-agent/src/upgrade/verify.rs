@@ -1,20 +1,13 @@
 //! Checks after the reboot that the node runs the new system, with its control-plane components.
 
-use std::time::Duration;
-
 use api_types::agent::{OverridableCheck, StepResult, UpgradeCode};
 use kairos_host::boot::BootState;
 
 use super::target::{Comparison, Target};
-use super::watchdog::{self, Milestone, Network};
+use super::watchdog::{self, Milestone};
 use crate::container::Exit;
 use crate::control_plane::{self, ComponentList};
 use crate::image_files::ImageFiles;
-
-/// The wait for the network is `NETWORK_ATTEMPTS` times `NETWORK_INTERVAL`, two minutes. The
-/// minimum of `verifyTimeoutSeconds` is longer.
-const NETWORK_ATTEMPTS: u32 = 12;
-const NETWORK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The next step after a fallback. It advises against a reboot, because GRUB may then try the
 /// failed system again.
@@ -105,7 +98,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         }
         Err(error) => Some(control_plane::unchecked_warning(&error)),
     };
-    if !wait_for_network(target) {
+    if !watchdog::wait_for_network(target.container, node) {
         // The controller replaces the next step if it knows the time of the fallback.
         let next_step = format!(
             "If this lasts, the node falls back to {} automatically. If the gateway was down, \
@@ -131,18 +124,4 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         (BootState::Unknown, _) => success("The node runs the image. Its boot state is unknown."),
         _ => success(""),
     }
-}
-
-/// Returns `false` if the watchdog still finds no network at the end of the wait. A control-plane
-/// node talks to its own API server, so it looks healthy even without a network.
-fn wait_for_network(target: &Target<'_>) -> bool {
-    let mut network = Network::Pending;
-    for _ in 0..NETWORK_ATTEMPTS {
-        network = watchdog::network(target);
-        if matches!(network, Network::NotChecked | Network::Reachable) {
-            break;
-        }
-        target.container.kernel.sleep(NETWORK_INTERVAL);
-    }
-    network != Network::Unreachable
 }

@@ -5,6 +5,7 @@
 //! installed atomically as one cloud config, and can be read at the console.
 
 use std::fs;
+use std::time::Duration;
 
 use api_types::agent::{NodeRole, WatchdogBlocker};
 use api_types::names::{ENV_NODE_NAME, ENV_VERIFY_TIMEOUT_SECONDS};
@@ -12,6 +13,7 @@ use kairos_host::boot_loader::grub;
 use kairos_host::root::HostRoot;
 
 use super::target::Target;
+use crate::container::Container;
 use crate::hooks;
 
 /// The watchdog as it runs on the node.
@@ -24,6 +26,10 @@ const HOOK: &str = "95_rollback_watchdog.yaml";
 const STATE_DIRECTORY: &str = "usr/local/.kairos/rollback-watchdog";
 /// Where the watchdog of a control-plane node reports whether the node has a network.
 const NETWORK: &str = "run/rollback-watchdog/network";
+/// The wait for the network is `NETWORK_ATTEMPTS` times `NETWORK_INTERVAL`, two minutes. The
+/// minimum of `verifyTimeoutSeconds` is longer.
+const NETWORK_ATTEMPTS: u32 = 12;
+const NETWORK_INTERVAL: Duration = Duration::from_secs(10);
 /// Time that the operator gets on top of the timeout of the verification, to start it and to record
 /// its result on the Node.
 const VERIFY_MARGIN_SECONDS: u32 = 120;
@@ -203,27 +209,21 @@ stages:
     )
 }
 
-/// The network state of the node as reported by the watchdog.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Network {
-    /// The watchdog is gone, or does not check the network of this node.
-    NotChecked,
-    /// The watchdog has not reported yet, or does not run.
-    Pending,
-    Reachable,
-    Unreachable,
-}
-
-pub(super) fn network(target: &Target<'_>) -> Network {
-    // These arguments mean a control-plane node that reached its gateway before the reboot.
-    if !read(target, CONFIG).contains(" control-plane reached ") {
-        return Network::NotChecked;
+/// Returns `false` if the watchdog still finds no network after two minutes. A control-plane node
+/// talks to its own API server, so it looks healthy even without a network.
+pub(crate) fn wait_for_network(container: &Container<'_>, host: &HostRoot) -> bool {
+    let mut state = String::new();
+    for _ in 0..NETWORK_ATTEMPTS {
+        // These arguments mean a control-plane node that reached its gateway before the reboot.
+        let is_checked = read(host, CONFIG).contains(" control-plane reached ");
+        state = read(host, NETWORK);
+        if !is_checked || state.trim() == "joined" {
+            return true;
+        }
+        container.kernel.sleep(NETWORK_INTERVAL);
     }
-    match read(target, NETWORK).trim() {
-        "" => Network::Pending,
-        "joined" => Network::Reachable,
-        _ => Network::Unreachable,
-    }
+    // The watchdog has not reported, so it does not run.
+    state.trim().is_empty()
 }
 
 /// How far the new system has got, according to the watchdog.
@@ -236,7 +236,7 @@ pub(super) enum Milestone {
 
 /// Returns `None` if the watchdog has not run, which it does only if the new system has booted.
 pub(super) fn last_milestone(target: &Target<'_>) -> Option<Milestone> {
-    let note = |name: &str| read(target, &format!("{STATE_DIRECTORY}/{name}"));
+    let note = |name: &str| read(&target.node_root, &format!("{STATE_DIRECTORY}/{name}"));
     match note("verification").trim() {
         "done" => Some(Milestone::Verified),
         "pending" => Some(Milestone::Joined),
@@ -254,18 +254,18 @@ pub(super) fn saved_journal(target: &Target<'_>) -> Option<String> {
 /// Returns the version to which the watchdog would fall back.
 pub(super) fn previous_version(target: &Target<'_>) -> String {
     printable(&read(
-        target,
+        &target.node_root,
         &format!("{STATE_DIRECTORY}/previous-version"),
     ))
 }
 
 /// Returns the contents of a watchdog file, or an empty string if the file is missing.
-fn read(target: &Target<'_>, path: &str) -> String {
-    let content = fs::read(target.node_root.join(path)).unwrap_or_default();
+pub(crate) fn read(host: &HostRoot, path: &str) -> String {
+    let content = fs::read(host.join(path)).unwrap_or_default();
     String::from_utf8_lossy(&content).into_owned()
 }
 
-fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     text.chars()
         .filter(|character| matches!(character, ' '..='~'))
         .take(MAX_QUOTED_CHARACTERS)
