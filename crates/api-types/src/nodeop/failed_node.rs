@@ -75,10 +75,8 @@ impl FailedNode {
         // The previous image may not read the datastore, so a rollback would reject this node.
         let has_new_kubernetes =
             entry.report.as_deref().and_then(code_of) == Some(WatchdogBlocker::KubernetesChange);
-        // A rollback that has succeeded has a message only to name a workload that is still down.
         let is_still_down = entry.has_failed_for_workloads()
-            && rollback
-                .is_some_and(|node| node.has_failed_for_workloads() || node.message.is_some());
+            && rollback.is_some_and(NodeStatus::leaves_workloads_down);
         let next_step = match (state, rollback.map(|rollback| rollback.phase)) {
             (FailedState::RollingBack, _) => NextStep::Wait,
             (FailedState::RolledBack, _) if entry.internal.pod_lacks_image => {
@@ -126,6 +124,13 @@ fn own_state(entry: &NodeStatus) -> FailedState {
 }
 
 impl NodeStatus {
+    /// Returns `true` if the node has failed for its workloads, or has a warning about them.
+    pub fn leaves_workloads_down(&self) -> bool {
+        let mut reasons = self.warnings.iter().map(|warning| warning.reason);
+        self.has_failed_for_workloads()
+            || reasons.any(|reason| reason == NodeReason::WorkloadsNotReady)
+    }
+
     /// Returns `true` if the node has failed, and runs the image or has fallen back from it. A node
     /// that has not rebooted still runs its previous image, and nothing can run on one that is
     /// down.
@@ -240,9 +245,11 @@ mod tests {
     #[test]
     fn rollback_that_has_not_helped_does_not_blame_image() {
         let down = json!({"phase": "Failed", "reason": "WorkloadsNotReady", "state": "Unverified"});
+        let warnings = json!([{"reason": "WorkloadsNotReady", "message": "m"}]);
+        let warned = json!({"phase": "Completed", "warnings": warnings});
         for (rollback, expected) in [
             (json!({"phase": "Completed"}), SetWorkingImage),
-            (json!({"phase": "Completed", "message": "m"}), CheckWorkload),
+            (warned, CheckWorkload),
             (down.clone(), CheckWorkload),
         ] {
             assert_eq!(assess(down.clone(), rollback), (RolledBack, expected));

@@ -297,17 +297,11 @@ fn to_rollback_node(entry: &NodeStatus) -> NodeStatus {
         };
     }
     // The drain may have moved a broken Pod to a node that has succeeded, and keeps the image.
-    let message = if entry.has_succeeded() {
-        entry
-            .warnings
-            .iter()
-            .find(|warning| warning.reason == NodeReason::WorkloadsNotReady)
-            .map(|warning| warning.message.clone())
-    } else {
-        entry.message.clone()
-    };
+    let mut warnings = entry.warnings.clone();
+    warnings.retain(|kept| entry.has_succeeded() && kept.reason == NodeReason::WorkloadsNotReady);
     NodeStatus {
-        message,
+        message: entry.message.clone().filter(|_| !entry.has_succeeded()),
+        warnings,
         state: entry.state,
         reboot_status: entry.reboot_status,
         report: entry.report.clone(),

@@ -185,8 +185,12 @@ fn describe_version(rollback: &NodeStatus) -> String {
 
 /// Returns a space and the sentences about the workloads that a rollback has not brought back.
 fn remaining_damage(rollback: &NodeStatus) -> Option<String> {
-    let warning = rollback.message.as_ref()?;
-    Some(format!(" The damage is not over. {warning}"))
+    let warning = rollback.warnings.first().map(|warning| &warning.message);
+    // Status compaction may have left only the reason.
+    let why = warning.or(rollback.message.as_ref());
+    let why = why.map(|why| format!(" {why}")).unwrap_or_default();
+    let damage = format!(" The damage is not over.{why}");
+    rollback.leaves_workloads_down().then_some(damage)
 }
 
 /// Returns the cause of a node's failure, without a full stop. Status compaction leaves only a
