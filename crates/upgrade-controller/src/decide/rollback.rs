@@ -297,10 +297,19 @@ fn to_rollback_node(entry: &NodeStatus) -> NodeStatus {
         };
     }
     // The drain may have moved a broken Pod to a node that has succeeded, and keeps the image.
+    // The warning of the node agent names the files that the previous image has taken back.
     let mut warnings = entry.warnings.clone();
-    warnings.retain(|kept| entry.has_succeeded() && kept.reason == NodeReason::WorkloadsNotReady);
+    warnings.retain(|kept| match kept.reason {
+        NodeReason::WorkloadsNotReady => entry.has_succeeded(),
+        reason => reason == NodeReason::CommandWarning,
+    });
+    let message = if entry.has_succeeded() {
+        None
+    } else {
+        entry.message.clone()
+    };
     NodeStatus {
-        message: entry.message.clone().filter(|_| !entry.has_succeeded()),
+        message,
         warnings,
         state: entry.state,
         reboot_status: entry.reboot_status,

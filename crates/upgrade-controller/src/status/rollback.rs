@@ -5,6 +5,7 @@
 //! wrong now, so each message is built again from `failure` in the node's entry, which has only the
 //! cause.
 
+use api_types::agent::{UpgradeCode, code_of};
 use api_types::conditions::{Reason, types};
 use api_types::nodeop::{
     CordonOwner, FailedNode, FailedState, FallbackPhase, NodeOp, NodePhase, NodeReason, NodeStatus,
@@ -158,8 +159,14 @@ fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &NodeStatus) {
             };
             let cordon = entry.cordon.map_or("", |_| " It keeps its earlier cordon.");
             let damage = remaining_damage(rollback).unwrap_or_default();
+            let code = entry.report.as_deref().and_then(code_of);
+            let files = match warning(rollback, NodeReason::CommandWarning) {
+                // A verification that has found the fallback has named the files already.
+                Some(files) if code != Some(UpgradeCode::FellBack) => format!(" {files}"),
+                _ => String::new(),
+            };
             format!(
-                "{outcome}{}{cordon}{damage}{}",
+                "{outcome}{}{files}{cordon}{damage}{}",
                 describe_version(rollback),
                 describe_next_step(name, node)
             )
@@ -185,12 +192,16 @@ fn describe_version(rollback: &NodeStatus) -> String {
 
 /// Returns a space and the sentences about the workloads that a rollback has not brought back.
 fn remaining_damage(rollback: &NodeStatus) -> Option<String> {
-    let warning = rollback.warnings.first().map(|warning| &warning.message);
     // Status compaction may have left only the reason.
-    let why = warning.or(rollback.message.as_ref());
+    let why = warning(rollback, NodeReason::WorkloadsNotReady).or(rollback.message.as_deref());
     let why = why.map(|why| format!(" {why}")).unwrap_or_default();
     let damage = format!(" The damage is not over.{why}");
     rollback.leaves_workloads_down().then_some(damage)
+}
+
+fn warning(entry: &NodeStatus, reason: NodeReason) -> Option<&str> {
+    let found = entry.warnings.iter().find(|known| known.reason == reason)?;
+    Some(&found.message)
 }
 
 /// Returns the cause of a node's failure, without a full stop. Status compaction leaves only a
