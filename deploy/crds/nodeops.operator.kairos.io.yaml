@@ -301,6 +301,12 @@ spec:
           type: string
          maxItems: 10000
          type: array
+        fallbackAfterSeconds:
+         description: Seconds after which a node undoes the command's changes to /oem, /usr/local/cloud-config and the persistent directories in /etc, and reboots, if it has not joined the cluster or starts no Pod. A node that cannot reach the API server waits twice as long. Requires rebootOnSuccess, and Kairos nodes with systemd. If not set, nothing is undone.
+         format: int32
+         maximum: 86400.0
+         minimum: 300.0
+         type: integer
         healthChecks:
          description: Conditions that objects in the cluster must meet. While any of them fails, no more nodes start, except those on which an earlier operation has failed. Nodes in progress run to completion.
          items:
@@ -782,6 +788,9 @@ spec:
         - 
          message: volumeMounts names a volume that is not in volumes; add it there, or correct the name
          rule: "!has(self.volumeMounts) || self.volumeMounts.all(mount, has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))"
+        - 
+         message: only a reboot tries a change; set rebootOnSuccess to true, or remove fallbackAfterSeconds
+         rule: "!has(self.fallbackAfterSeconds) || self.rebootOnSuccess"
       status:
        default:
         observedGeneration: -1
@@ -1105,6 +1114,11 @@ spec:
        message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
        reason: FieldValueForbidden
        rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.excludeNodes) == has(oldSelf.spec.excludeNodes) && (!has(self.spec.excludeNodes) || self.spec.excludeNodes == oldSelf.spec.excludeNodes))"
+      - 
+       fieldPath: .spec.fallbackAfterSeconds
+       message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name
+       reason: FieldValueForbidden
+       rule: "!(has(oldSelf.status) && has(oldSelf.status.startTime)) || (has(self.spec.fallbackAfterSeconds) == has(oldSelf.spec.fallbackAfterSeconds) && (!has(self.spec.fallbackAfterSeconds) || self.spec.fallbackAfterSeconds == oldSelf.spec.fallbackAfterSeconds))"
       - 
        fieldPath: .spec.hostMountPath
        message: this NodeOp has started, so the field cannot change; create a new NodeOp instead, under another name

@@ -23,6 +23,16 @@ pub const MOUNTED_AGENT_DIRECTORY: &str = "/tmp/kairos-node-agent";
 /// Path of the node agent in [`MOUNTED_AGENT_DIRECTORY`].
 pub const MOUNTED_AGENT_PATH: &str = "/tmp/kairos-node-agent/node-agent";
 
+/// Where a node keeps the files of its previous image, and those that it has taken back from the
+/// newer one. Only root can enter it.
+pub const IMAGE_FILES_DIRECTORY: &str = "/usr/local/.kairos/image-files";
+
+/// Where a node keeps what it needs to undo a NodeOp's change, and what it has rejected.
+pub const CONFIGURATION_DIRECTORY: &str = "/usr/local/.kairos/configuration";
+
+/// The part of [`CONFIGURATION_DIRECTORY`] to which the verify Pod writes its confirmation.
+pub const MARKER_DIRECTORY: &str = "/usr/local/.kairos/configuration/marker";
+
 /// Exit code of the step `boot` if the node has a different boot ID.
 /// It fails the command's Job immediately.
 pub const OTHER_BOOT: u8 = 75;
@@ -255,7 +265,8 @@ pub enum UpgradeCode {
     Upgraded,
     /// Verified: after a rollback, the node runs its previous image.
     RolledBack,
-    /// Not verified: the node runs a system other than its active one.
+    /// Not verified: the node runs a system other than its active one, or has undone the change of
+    /// a NodeOp.
     FellBack,
     /// Not verified: the node runs a different version or digest than the image has.
     WrongVersion,

@@ -172,6 +172,9 @@ pub const FINALIZER_NODEOP: &str = "operator.kairos.io/release-nodes";
 /// Name of the container that runs the node agent.
 pub const AGENT_CONTAINER: &str = "agent";
 
+/// Name of the init containers that `spec.fallbackAfterSeconds` adds to the Pods of a NodeOp.
+pub const WATCHDOG_CONTAINER: &str = "watchdog";
+
 /// Name of the init container that provides the node agent for `spec.advanced.mountAgent`.
 pub const COPY_AGENT_CONTAINER: &str = "copy-agent";
 

@@ -106,6 +106,9 @@ pub use status::{
 )]
 #[x_kube(validation = Rule::new(FAILURE_RULE).message(FAILURE_MESSAGE))]
 #[x_kube(validation = Rule::new(inputs::MOUNT_RULE).message(inputs::MOUNT_MESSAGE))]
+#[x_kube(validation = Rule::new("!has(self.fallbackAfterSeconds) || self.rebootOnSuccess").message(
+    "only a reboot tries a change; set rebootOnSuccess to true, or remove fallbackAfterSeconds"
+))]
 pub struct NodeOpSpec {
     /// Selects the nodes to run the command on, by label. If not set, all nodes are selected.
     #[serde(
@@ -180,6 +183,14 @@ pub struct NodeOpSpec {
     /// with a new boot ID.
     #[serde(default)]
     pub reboot_on_success: bool,
+
+    /// Seconds after which a node undoes the command's changes to /oem, /usr/local/cloud-config and
+    /// the persistent directories in /etc, and reboots, if it has not joined the cluster or starts
+    /// no Pod. A node that cannot reach the API server waits twice as long. Requires
+    /// rebootOnSuccess, and Kairos nodes with systemd. If not set, nothing is undone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 300, max = 86_400))]
+    pub fallback_after_seconds: Option<i32>,
 
     /// Number of times that a failed command is retried on the same node. It is not retried if the
     /// node has rebooted meanwhile, unless it is idempotent.
@@ -286,6 +297,7 @@ pub const FIXED_FIELDS: &[&str] = &[
     "hostMountPath",
     "cordon",
     "rebootOnSuccess",
+    "fallbackAfterSeconds",
     "backoffLimit",
     "allowControlPlaneParallel",
     "preflight.command",
@@ -372,6 +384,7 @@ impl Default for NodeOpSpec {
             uncordon_on_failure: false,
             drain_options: None,
             reboot_on_success: false,
+            fallback_after_seconds: None,
             backoff_limit: default_backoff_limit(),
             concurrency: None,
             stop_on_failure: None,

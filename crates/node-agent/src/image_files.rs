@@ -28,6 +28,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use api_types::agent::IMAGE_FILES_DIRECTORY as DIRECTORY;
 use kairos_host::boot::{Boot, BootState};
 use kairos_host::boot_loader::{BootLoader, ImageId, Slot, grub};
 use kairos_host::root::HostRoot;
@@ -46,8 +47,6 @@ use crate::log::log;
 
 /// Where Kairos keeps the persistent directories, such as `etc-systemd.bind`.
 const STATE: &str = "usr/local/.state";
-/// The directory with everything that is kept on the node. Only root can enter it.
-const DIRECTORY: &str = "usr/local/.kairos/image-files";
 const LIST: &str = "list.json";
 /// The node's versions, with the same paths as in [`STATE`].
 const SAVED: &str = "saved";
@@ -281,7 +280,7 @@ impl<'a> ImageFiles<'a> {
             1 => "1 file of the newer image was".to_owned(),
             _ => format!("{count} files of the newer image were"),
         };
-        Some(format!("{files} moved to /{DIRECTORY}/{REJECTED}."))
+        Some(format!("{files} moved to {DIRECTORY}/{REJECTED}."))
     }
 }
 
@@ -384,9 +383,9 @@ name: Files of the previous image
 stages:
   initramfs.before:
     - name: Take back the files of the newer image
-      if: test -e /run/cos/passive_mode && test -e /{DIRECTORY}/{LIST}
+      if: test -e /run/cos/passive_mode && test -e {DIRECTORY}/{LIST}
       commands:
-        - /{DIRECTORY}/{AGENT} restore-files
+        - {DIRECTORY}/{AGENT} restore-files
 "
     )
 }

@@ -14,6 +14,7 @@
 //! | [`reboot`], `power` | decide when to request or force a reboot, and perform it |
 //! | [`upgrade`] | installs the container's image on the node, and arms the rollback watchdog |
 //! | [`rollback`] | makes the node boot its passive image |
+//! | [`configuration`] | lets a NodeOp's change undo itself, with the same watchdog |
 //! | `image_files` | gives the previous image its files in persistent directories back |
 //! | `hooks` | installs the cloud configs that act in later boots |
 //! | `control_plane` | finds the control-plane components that have to be back after an upgrade |
@@ -29,6 +30,7 @@
 pub mod boot;
 mod cause;
 mod chroot;
+pub mod configuration;
 pub mod container;
 mod control_plane;
 mod datastore;
@@ -78,6 +80,8 @@ pub enum Step {
     Upgrade(upgrade::UpgradeArgs),
     /// Runs one step of a rollback to the passive image of the host.
     Rollback(rollback::RollbackArgs),
+    /// Runs one step of the fallback for a NodeOp's change.
+    Configuration(configuration::ConfigurationArgs),
     /// Takes back the files of a newer image. Runs on a node that has booted its passive image.
     RestoreFiles,
     /// Executes a host command, chrooted into the host's mounted root file system.
@@ -96,6 +100,9 @@ pub fn main() -> anyhow::Result<ExitCode> {
         Step::Image(args) => image::check(args)?,
         Step::Upgrade(args) => return container::run(|container| upgrade::run(args, container)),
         Step::Rollback(args) => return container::run(|container| rollback::run(args, container)),
+        Step::Configuration(args) => {
+            return container::run(|container| configuration::run(args, container));
+        }
         Step::RestoreFiles => image_files::run()?,
         Step::Chroot(args) => chroot::run(args)?,
         Step::Enter(args) => enter::run(args)?,

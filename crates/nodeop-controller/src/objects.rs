@@ -6,6 +6,7 @@
 //! This module may depend on `state`.
 
 pub(crate) mod post_rollout;
+mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use api_types::names::{
     ENV_NODE_IS_DRAINED, ENV_NODE_IS_NEW, ENV_NODE_IS_UNVERIFIED, ENV_NODE_NAME, ENV_NODE_ROLE,
     ENV_NODE_RUNS_FAILED_SYSTEM, ENV_VERIFY_TIMEOUT_SECONDS, ENV_WORKER_VERSIONS,
     LABEL_EXCLUDE_FROM_BACKUP, LABEL_NODE, LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT, VALUE_TRUE,
+    WATCHDOG_CONTAINER,
 };
 use api_types::nodeop::{NodeOp, NodeOpSpec};
 use api_types::{ImageReference, Purpose};
@@ -268,8 +270,19 @@ pub fn job(
         ..ObjectMeta::default()
     };
     mesh::disable_injection(&mut pod_metadata);
+    // The watchdog's container comes first, so that a reboot by the watchdog is reported as such.
+    let arm = watchdog::arm_container(node_op, node, settings);
+    let rules: Vec<PodFailurePolicyRule> = [
+        arm.as_ref().map(|_| no_retry(WATCHDOG_CONTAINER, 1)),
+        boot.map(|_| no_retry(AGENT_CONTAINER, OTHER_BOOT)),
+    ]
+    .into_iter()
+    .flatten()
+    .collect();
+    let mut init_containers = None;
+    append(&mut init_containers, arm.into_iter().chain(boot_id_check));
     let pod_spec = PodSpec {
-        init_containers: boot_id_check.map(|container| vec![container]),
+        init_containers,
         containers: vec![command],
         volumes: Some(vec![host_volume()]),
         ..command_namespaces(node_op.purpose())
@@ -289,7 +302,7 @@ pub fn job(
             ttl_seconds_after_finished: Some(spec.ttl_seconds_after_finished),
             // The next Pod waits until the last one has ended.
             pod_replacement_policy: Some("Failed".to_owned()),
-            pod_failure_policy: boot.map(|_| no_retry_in_other_boot()),
+            pod_failure_policy: (!rules.is_empty()).then_some(PodFailurePolicy { rules }),
             template,
             ..JobSpec::default()
         }),
@@ -376,17 +389,16 @@ fn copy_agent_container(spec: &NodeOpSpec, settings: &BuildSettings) -> Containe
     ))
 }
 
-fn no_retry_in_other_boot() -> PodFailurePolicy {
-    PodFailurePolicy {
-        rules: vec![PodFailurePolicyRule {
-            action: "FailJob".to_owned(),
-            on_exit_codes: Some(PodFailurePolicyOnExitCodesRequirement {
-                container_name: Some(AGENT_CONTAINER.to_owned()),
-                operator: "In".to_owned(),
-                values: vec![OTHER_BOOT.into()],
-            }),
-            on_pod_conditions: None,
-        }],
+/// Returns the rule that fails a Job at once if this container exits with this code.
+fn no_retry(container: &str, exit_code: u8) -> PodFailurePolicyRule {
+    PodFailurePolicyRule {
+        action: "FailJob".to_owned(),
+        on_exit_codes: Some(PodFailurePolicyOnExitCodesRequirement {
+            container_name: Some(container.to_owned()),
+            operator: "In".to_owned(),
+            values: vec![exit_code.into()],
+        }),
+        on_pod_conditions: None,
     }
 }
 
@@ -417,6 +429,7 @@ pub fn preflight_pod(
     let spec = &node_op.spec;
     let check = spec.preflight.as_ref();
     let mut containers = vec![copy_agent_container(spec, settings)];
+    containers.extend(watchdog::check_container(node_op, node, settings));
     containers.extend(image_containers(node_op, settings));
     if let Some(check) = check {
         let container = user_container(
@@ -590,6 +603,7 @@ pub fn verify_pod(node_op: &NodeOp, node: &str, settings: &BuildSettings) -> Pod
         pod_spec.volumes = Some(vec![host_volume()]);
         pod_spec = with_inputs(spec, with_mounted_agent(spec, settings, pod_spec));
     }
+    let pod_spec = watchdog::with_confirmation(node_op, node, settings, pod_spec);
     pod(node_op, node, settings, VERIFY_SUFFIX, None, pod_spec)
 }
 

@@ -271,6 +271,11 @@ pub struct InternalStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub watchdog_seconds: Option<i32>,
 
+    /// Set while the node may undo the command's change, which no Pod has confirmed yet. The ID of
+    /// the boot in which the command runs, and later of the boot that is being verified.
+    #[serde(rename = "unconfirmedBootID", skip_serializing_if = "Option::is_none")]
+    pub unconfirmed_boot_id: Option<String>,
+
     /// Time that has counted against each timeout so far.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timers: Option<Timers>,

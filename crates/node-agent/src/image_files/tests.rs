@@ -310,9 +310,7 @@ fn stand_in_copies_as_rsync_does() {
         let node = Node::generated(seed);
         let (expected, _) = node.upgrade_and_expect();
         let copied = node.persistent();
-        for directory in [PERSISTENT, DIRECTORY] {
-            fs::remove_dir_all(node.path(directory)).ok();
-        }
+        fs::remove_dir_all(node.path(PERSISTENT)).unwrap();
         fs::create_dir(node.path(PERSISTENT)).unwrap();
         node.generate(&node.path(PERSISTENT), 1, &mut Rng::with_seed(!seed));
         node.save(&ImageFiles::new(&node.host)).unwrap();

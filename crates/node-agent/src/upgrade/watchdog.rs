@@ -1,5 +1,6 @@
 //! Arms the rollback watchdog, which falls back to the passive image unless the new system joins
-//! its cluster and is verified. See docs/decisions/watchdog.md.
+//! its cluster and is verified. [`crate::configuration`] starts the same watchdog for a NodeOp. See
+//! docs/decisions/watchdog.md.
 //!
 //! The watchdog itself is a shell script, because it runs on a system that may be broken, is
 //! installed atomically as one cloud config, and can be read at the console.
@@ -10,18 +11,23 @@ use std::time::Duration;
 use api_types::agent::{NodeRole, WatchdogBlocker};
 use api_types::names::{ENV_NODE_NAME, ENV_VERIFY_TIMEOUT_SECONDS};
 use kairos_host::boot_loader::grub;
+use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 
 use super::target::Target;
 use crate::container::Container;
+use crate::files::write_atomically;
 use crate::hooks;
 
 /// The watchdog as it runs on the node.
 pub const SCRIPT: &str = include_str!("watchdog.sh");
 
 /// The cloud config that starts the watchdog. Removing it stops the watchdog.
-const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
+pub(crate) const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
 const HOOK: &str = "95_rollback_watchdog.yaml";
+/// Where the script and its unit are while the watchdog runs.
+const SCRIPT_FILE: &str = "/run/rollback-watchdog/watchdog.sh";
+const UNIT: &str = "rollback-watchdog.service";
 /// The directory for state that the watchdog and the upgrade share across reboots.
 const STATE_DIRECTORY: &str = "usr/local/.kairos/rollback-watchdog";
 /// Where the watchdog of a control-plane node reports whether the node has a network.
@@ -146,7 +152,8 @@ pub(super) fn arm(
         fs::create_dir_all(&notes)
             .and_then(|()| fs::write(notes.join("previous-version"), format!("{version}\n"))),
     );
-    let config = cloud_config(timeouts, arguments.trim_end());
+    let Timeouts { join, verify } = timeouts;
+    let config = cloud_config(&format!("{join} {verify} {}", arguments.trim_end()));
     if let Err(error) = hooks::install(node, HOOK, &config) {
         commands.log(&format!("failed to write /{CONFIG}: {error}"));
         return Ok(Some(WatchdogBlocker::OemReadOnly));
@@ -154,7 +161,23 @@ pub(super) fn arm(
     Ok(None)
 }
 
-/// Stops the watchdog of an earlier upgrade, if any, and removes its state files.
+/// Installs the watchdog with these arguments, and also starts it in this boot. `commands` are
+/// those of the node.
+pub(crate) fn start(host: &HostRoot, commands: &Commands, arguments: &str) -> anyhow::Result<()> {
+    let start = || {
+        let script = host.join(SCRIPT_FILE);
+        fs::create_dir_all(script.parent().unwrap_or(&script))?;
+        write_atomically(&script, SCRIPT.as_bytes())?;
+        fs::write(host.join("run/systemd/system").join(UNIT), unit(arguments))?;
+        hooks::install(host, HOOK, &cloud_config(arguments))?;
+        commands.run("systemctl", &[&"daemon-reload"])?;
+        commands.run("systemctl", &[&"restart", &UNIT])
+    };
+    // Only a running watchdog removes its hook, which could otherwise act weeks later.
+    start().inspect_err(|_| hooks::remove(host, HOOK))
+}
+
+/// Stops the watchdog of an earlier operation, if any, and removes its state files.
 pub(super) fn disarm(target: &Target<'_>) {
     hooks::remove(&target.node_root, HOOK);
     drop(fs::remove_dir_all(target.node_root.join(STATE_DIRECTORY)));
@@ -168,43 +191,50 @@ pub(crate) fn announce_rollback(host: &HostRoot) {
     drop(fs::write(host.join(grub::ROLLBACK), ""));
 }
 
-/// Returns the cloud config that starts the watchdog. It uses initramfs, the only Kairos stage that
-/// runs before systemd reads its units.
-///
-/// The unit has no default dependencies, so that it also starts if a later stage hangs. At a
-/// shutdown, it gets SIGTERM while its files are still mounted.
-fn cloud_config(timeouts: Timeouts, arguments: &str) -> String {
-    let Timeouts { join, verify } = timeouts;
-    let script = SCRIPT.trim_end().replace('\n', "\n            ");
+/// Returns the systemd unit. It has no default dependencies, so that it also starts if a later
+/// stage hangs. At a shutdown, the script gets SIGTERM while its files are still mounted.
+fn unit(arguments: &str) -> String {
+    format!(
+        "[Unit]
+Description=Undoes an upgrade or a change unless the node works with it
+DefaultDependencies=no
+IgnoreOnIsolate=yes
+Conflicts=shutdown.target
+Before=shutdown.target
+After=oem.mount usr-local.mount
+[Service]
+KillMode=mixed
+Restart=on-failure
+StandardOutput=journal+console
+ExecStart=/bin/sh {SCRIPT_FILE} watch {arguments}
+"
+    )
+}
+
+/// Returns the cloud config that starts the watchdog. Its stage runs before systemd reads its
+/// units, and before the stage in which other cloud configs usually write files.
+fn cloud_config(arguments: &str) -> String {
+    let [unit, script] =
+        [&unit(arguments), SCRIPT].map(|text| text.trim_end().replace('\n', "\n            "));
     format!(
         "#cloud-config
-name: Rollback watchdog of an upgrade
+name: Rollback watchdog
 stages:
-  initramfs:
+  initramfs.before:
     - name: Start the watchdog
       files:
-        - path: /run/systemd/system/rollback-watchdog.service
+        - path: /run/systemd/system/{UNIT}
           permissions: 0644
           content: |
-            [Unit]
-            Description=Boots the previous image again unless the new one is verified
-            DefaultDependencies=no
-            IgnoreOnIsolate=yes
-            Conflicts=shutdown.target
-            Before=shutdown.target
-            After=oem.mount usr-local.mount
-            [Service]
-            KillMode=mixed
-            Restart=on-failure
-            StandardOutput=journal+console
-            ExecStart=/bin/sh /run/rollback-watchdog/watchdog.sh watch {join} {verify} {arguments}
-        - path: /run/rollback-watchdog/watchdog.sh
+            {unit}
+        - path: {SCRIPT_FILE}
           permissions: 0600
           content: |
             {script}
       commands:
         - mkdir -p /run/systemd/system/sysinit.target.wants
-        - ln -sf ../rollback-watchdog.service /run/systemd/system/sysinit.target.wants/
+        - ln -sf ../{UNIT} /run/systemd/system/sysinit.target.wants/
+        - sh {SCRIPT_FILE} boot {arguments}
 "
     )
 }

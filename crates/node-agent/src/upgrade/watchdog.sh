@@ -29,8 +29,8 @@ boot_previous_image() {
     [ -z "$failed" ]
 }
 # Boots the previous image of a Kairos node again, unless the node joins its cluster with the new
-# image and the operator verifies it.
-# An upgrade installs this POSIX shell script on the node. See docs/decisions/watchdog.md.
+# image and the operator verifies it. For a NodeOp, restores the previous configuration instead.
+# The node agent installs this POSIX shell script on the node. See docs/decisions/watchdog.md.
 # To stop it, run: rm /oem/95_rollback_watchdog.yaml
 set -u
 umask 077
@@ -38,6 +38,9 @@ umask 077
 host=${HOST_DIR:-}
 hook=95_rollback_watchdog.yaml
 notes=$host/usr/local/.kairos/rollback-watchdog
+# What a NodeOp's fallback keeps. configuration.rs in the node agent explains the marker.
+configuration=$host/usr/local/.kairos/configuration
+marker=$configuration/marker
 credentials=$host/run/rollback-watchdog
 boot=$(cat "$host/proc/sys/kernel/random/boot_id")
 mkdir -p "$credentials"
@@ -122,13 +125,80 @@ check() {
     return 1
 }
 
+# Makes the configuration below the root $2 equal to that below the root $1. Keeps what it replaces
+# or deletes below $3, if that is given. A used next_entry in grubenv must not come back.
+copy_configuration() {
+    failed=''
+    for source in "$1/oem" "$1/usr/local/cloud-config" "$1"/usr/local/.state/etc-*.bind; do
+        [ -d "$source" ] || continue
+        directory=${source#"$1"}
+        mkdir -p "$2$directory" ${3:+"$3$directory"} &&
+            rsync --archive --acls --xattrs --checksum --delete ${3:+--backup "--backup-dir=$3$directory"} \
+                --exclude=/grubenv --exclude=/lost+found "--exclude=/$hook" --exclude=/95_image_files.yaml \
+                "$source/" "$2$directory/" || failed=yes
+    done
+    sync
+    [ -z "$failed" ]
+}
+
+# Runs before the command of a NodeOp.
+save() {
+    mkdir -p "$host/usr/local/cloud-config" && copy_configuration "$host" "$configuration/saved"
+}
+
+# May be interrupted and repeated. On a full disk, it gives up the rejected files.
+restore() {
+    copy_configuration "$configuration/saved" "$host" "$configuration/rejected" ||
+        copy_configuration "$configuration/saved" "$host"
+}
+
+# Reads the arguments of boot and watch. The last two are the IDs of the new and the previous image,
+# or the word configuration and the NodeOp. $owner is empty for an upgrade.
+read_arguments() {
+    seconds=$1 verify_seconds=$2 node=$3 kubeconfig=$4 role=$5 network=$6 new=$7 previous=$8
+    owner='' change=system remedy='boots the previous image'
+    [ "$new" = configuration ] || return 0
+    owner=$8 change=configuration remedy='restores the previous one' notes=$configuration
+}
+
+# Records this boot, and sets $boots to the number of recorded ones.
+count_boot() {
+    mkdir -p "$notes"
+    grep -qs "$boot" "$notes/boots" || echo "$boot" >> "$notes/boots"
+    sync
+    boots=$(wc -l < "$notes/boots")
+}
+
+# Decides to restore, for the problem $1. Fails if a Pod has confirmed the change.
+start_restore() {
+    [ ! -e "$marker/restoring" ] || return 0
+    echo "$1" > "$notes/problem"
+    mv "$marker/armed" "$marker/restoring" 2> /dev/null && sync
+}
+
+# Runs early in each boot, before systemd. Restores a configuration once more, because a stage may
+# have been writing during the first restore, or the power may have failed.
+boot() {
+    read_arguments "$@"
+    [ -n "$owner" ] || return 0
+    if is_needed; then
+        count_boot
+        # The boot of the command, two with the change, and this one.
+        [ "$boots" -lt 4 ] || start_restore "has restarted twice"
+    fi
+    [ -e "$marker/restoring" ] || return 0
+    restore || : > "$notes/incomplete"
+    mv "$marker/restoring" "$marker/restored"
+    sync
+}
+
 # Sets $now to the seconds since the boot. The clock may jump, so nothing else counts.
 read_uptime() {
     read -r now _ < "$host/proc/uptime"
     now=${now%.*}
 }
 
-# Succeeds if the hook in the directory $1 exists, and belongs to this upgrade.
+# Succeeds if the hook in the directory $1 exists, and belongs to this operation.
 is_mine() {
     grep -qs " $new $previous\$" "$host$1/$hook"
 }
@@ -140,12 +210,16 @@ remove_hooks() {
     done
 }
 
-# Succeeds if the watchdog still has its task: nobody has stopped it, the node runs the system
-# of this upgrade, and the previous image is there.
+# Succeeds if the watchdog has not been stopped, and still has its task: the NodeOp's change is
+# unconfirmed, or the node runs the system of this upgrade, and the previous image is there.
 is_needed() {
-    is_mine /oem &&
+    is_mine /oem || return 1
+    if [ -n "$owner" ]; then
+        [ -e "$marker/armed" ] || [ -e "$marker/restoring" ]
+    else
         grep -q 'cOS/active\.img' "$host/proc/cmdline" &&
-        [ "$(system_id active)" = "$new" ] && [ "$(system_id passive)" = "$previous" ]
+            [ "$(system_id active)" = "$new" ] && [ "$(system_id passive)" = "$previous" ]
+    fi
 }
 
 # Succeeds if an administrator upgrades the node at this moment.
@@ -160,11 +234,14 @@ is_rolling_back() {
 }
 
 # Sets $verification to pending or done, from the Node in $answer. Once it is done it stays done,
-# because a later annotation belongs to the next upgrade.
+# because a later annotation belongs to the next upgrade. A NodeOp's change is pending for as long
+# as the NodeOp claims the node.
 read_verification() {
     [ "$verification" != 'done' ] || return 0
+    annotation='pending-verification":"'
+    [ -z "$owner" ] || annotation="claimed-by\":\"$owner\""
     case $answer in
-    *'"operator.kairos.io/pending-verification":"'*) verification=pending ;;
+    *"\"operator.kairos.io/$annotation"*) verification=pending ;;
     *) verification='done' ;;
     esac
     # After a fallback, the operator reads this file to say what has gone wrong.
@@ -185,6 +262,8 @@ clear_precaution() {
 # Ends the watchdog for good.
 retire() {
     echo "$*"
+    # The next NodeOp saves its own copy as soon as the hooks are gone.
+    [ -z "$owner" ] || ! grep -qsF "$owner" "$marker"/* || rm -rf "$configuration/saved"
     remove_hooks
     clear_precaution
 }
@@ -198,15 +277,22 @@ stop() {
     clear_precaution
 }
 
-# Boots the previous image. There is only one attempt, whatever GRUB does.
+# Undoes the change, and reboots. There is only one attempt, whatever GRUB does.
 fall_back() {
     # Reading the Node takes seconds, in which another upgrade may have started.
-    if ! is_needed || is_upgrading || is_rolling_back || ! boot_previous_image yes; then
-        return
+    is_needed || return
+    if [ -n "$owner" ]; then
+        start_restore "$1" || return
+        # GRUB and the stage rootfs read /oem before the hook runs.
+        restore
+    else
+        if is_upgrading || is_rolling_back || ! boot_previous_image yes; then
+            return
+        fi
+        remove_hooks
+        rm -f "$credentials/precaution"
     fi
-    remove_hooks
-    rm -f "$credentials/precaution"
-    echo "this node $1 with its new system, and boots the previous image again"
+    echo "this node $1 with its new $change, and $remedy now"
     set --
     for unit in kubelet k3s k3s-agent rke2-server rke2-agent k0scontroller k0sworker; do
         set -- "$@" "_SYSTEMD_UNIT=$unit.service"
@@ -226,22 +312,24 @@ expire() {
         fall_back "$problem"
     elif [ $((due - now)) -le $((2 * settle)) ] && [ $((now - announced)) -ge 60 ]; then
         announced=$now
-        echo "this node $problem with its new system, and boots the previous image in" \
+        echo "this node $problem with its new $change, and $remedy in" \
             "$(((due - now + 59) / 60)) min; to keep the new one, run: rm /oem/$hook"
     fi
 }
 
 # The node has $seconds from the boot to join, and then $verify_seconds to be verified.
 watch() {
-    seconds=$1 verify_seconds=$2 node=$3 kubeconfig=$4 role=$5 network=$6 new=$7 previous=$8 boots=0
+    read_arguments "$@"
     # The loop reads the Node once more before it stops.
     signal=''
     trap 'signal=TERM' TERM
-    is_needed || retire "the node does not run the system of the upgrade"
-    mkdir -p "$notes"
-    grep -qs "$boot" "$notes/boots" || echo "$boot" >> "$notes/boots"
-    sync
-    boots=$(wc -l < "$notes/boots")
+    boots=0 first_boot=''
+    is_needed || retire "the node does not run the $change that this watchdog was armed for"
+    if [ -n "$owner" ]; then
+        read -r first_boot < "$notes/boots"
+    else
+        count_boot
+    fi
     # Tells the node agent that the boot variables below are no rollback.
     [ "$boots" -lt 2 ] || : > "$credentials/precaution"
     settle=$((seconds / 6))
@@ -261,11 +349,18 @@ watch() {
             echo "$is" > "$credentials/network"
         fi
         read_uptime
+        # In the boot of a NodeOp's command, time counts from when the node was last joined.
+        start=0
+        [ "$boot" != "$first_boot" ] || start=$last_joined
         case $is in
         joined)
             last_joined=$now last_unknown=$now
             read_verification
-            if [ "$verification" = pending ]; then
+            if [ -n "$owner" ] && [ "$verification" = 'done' ]; then
+                retire "the node keeps its configuration, because the NodeOp has released it"
+            elif [ "$boot" = "$first_boot" ]; then
+                : "A slow command or a blocked drain delays the reboot."
+            elif [ "$verification" = pending ]; then
                 # After an outage of the API server, the operator gets $settle seconds. That
                 # extension is limited, because a control plane may restart in a loop.
                 limit=$((${first_joined:=$now} + verify_seconds))
@@ -277,12 +372,12 @@ watch() {
             ;;
         absent)
             last_away=$now
-            expire "has not joined its cluster" "$seconds" "$last_unknown"
+            expire "has not joined its cluster" $((start + seconds)) "$last_unknown"
             ;;
         unknown)
             last_away=$now last_unknown=$now
             # This may be an outage of the API server.
-            expire "has not joined its cluster" $((2 * seconds)) "$last_joined"
+            expire "has not joined its cluster" $((start + 2 * seconds)) "$last_joined"
             ;;
         esac
         [ -z "$signal" ] || stop
@@ -290,7 +385,7 @@ watch() {
         sleep 10 &
         wait "$!"
     done
-    retire "the watchdog was stopped, or another upgrade has started"
+    retire "the change is confirmed, the watchdog was stopped, or another upgrade has started"
 }
 
 "$@"

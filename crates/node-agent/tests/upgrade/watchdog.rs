@@ -43,7 +43,7 @@ fn upgrade_installs_watchdog_cloud_config() {
     let second = node.path("host/usr/local/cloud-config/95_rollback_watchdog.yaml");
     assert_eq!(read(&second), text);
     let config: Value = serde_saphyr::from_str(&text).unwrap();
-    let step = &config["stages"]["initramfs"][0];
+    let step = &config["stages"]["initramfs.before"][0];
     let content = |file: usize| step["files"][file]["content"].as_str().unwrap();
     let command =
         format!("ExecStart=/bin/sh /run/rollback-watchdog/watchdog.sh watch 1800 1800 {FACTS}\n");

@@ -2,19 +2,22 @@
 //! The commands that the watchdog calls are fakes in one directory. That is the only directory in
 //! its PATH, so that no test can reboot the real machine or mount anything on it.
 
-use std::fs;
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
+use std::{fs, io};
 
 use api_types::agent::{Step, UpgradeCode, UpgradeOptions, UpgradeStage};
 use clap::Parser as _;
 use kairos_host::commands::Commands;
-use node_agent::container::{Container, Linux};
+use node_agent::container::{Container, FileSystemSize, Kernel, Linux};
 use node_agent::upgrade::watchdog::SCRIPT;
 
 pub(crate) const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
 pub(crate) const SECOND_CONFIG: &str = "usr/local/cloud-config/95_rollback_watchdog.yaml";
+/// The NodeOp that changes the configuration.
+pub(crate) const OWNER: &str = "default/change@1";
 pub(crate) const ASSESSMENT: &str = "run/initramfs/cos-state/boot_assessment";
 
 /// The preamble of every fake. Fakes that write count down to a power failure, which kills all
@@ -23,7 +26,7 @@ const FAKE: &str = r#"#!/bin/sh
 read -r now _ < "$HOST_DIR/proc/uptime"
 now=${now%.*}
 case ${0##*/} in
-mount | grub2-editenv | rm | sync | journalctl | systemctl)
+mount | grub2-editenv | rm | rsync | sync | journalctl | systemctl)
     if [ -e "$HOST_DIR/cut" ]; then
         read -r left < "$HOST_DIR/cut"
         left=$((left - 1))
@@ -33,7 +36,7 @@ mount | grub2-editenv | rm | sync | journalctl | systemctl)
     ;;
 esac
 "#;
-const FAKES: [(&str, &str); 10] = [
+const FAKES: [(&str, &str); 11] = [
     (
         "chroot",
         r#"shift
@@ -61,6 +64,8 @@ silent) exit 28 ;;
 broken) echo '{"kind": "Status", "code": 500}' && exit ;;
 absent) boot=previous ready=Unknown ;;
 starting) ready=False ;;
+claimed) annotations='"operator.kairos.io/claimed-by": "default/change@1"' ;;
+joined) annotations='"operator.kairos.io/cordoned-by": "default/change@1"' ;;
 unverified) annotations='"operator.kairos.io/pending-verification": "{}"' ;;
 esac
 cat << NODE
@@ -103,9 +108,13 @@ for pair; do
 done"#,
     ),
     ("rm", r#"exec /bin/rm "$@""#),
+    ("rsync", r#"exec /usr/bin/rsync "$@""#),
     ("sync", ""),
     ("journalctl", "echo 'failed to run Kubelet: no such flag'"),
-    ("systemctl", r#"echo "$now" > "$HOST_DIR/rebooted""#),
+    (
+        "systemctl",
+        r#"[ "$1" != reboot ] || echo "$now" > "$HOST_DIR/rebooted""#,
+    ),
     // Time advances only here. Kairos clears the boot assessment some time after the watchdog has
     // started.
     (
@@ -265,19 +274,50 @@ impl Machine {
             "proc/cmdline",
             &format!("cos-img/filename=/cOS/{system}.img\n"),
         );
+        self.run_from_hook("boot");
+        // A power cut also ends the boot before the watchdog's unit starts.
+        if self.read("cut").trim() == "0" {
+            return String::new();
+        }
         self.watch()
     }
 
     /// Runs the watchdog in the current boot.
     pub(crate) fn watch(&self) -> String {
+        self.run_from_hook("watch")
+    }
+
+    fn run_from_hook(&self, command: &str) -> String {
         let config = self.read(CONFIG) + &self.read(SECOND_CONFIG);
         let line = config
             .lines()
-            .find_map(|line| line.split_once("watchdog.sh "));
+            .find_map(|line| line.split_once(&format!("watchdog.sh {command} ")));
         let Some((_, arguments)) = line else {
             return String::new();
         };
-        self.run(&arguments.split(' ').collect::<Vec<_>>())
+        let arguments: Vec<&str> = [command].into_iter().chain(arguments.split(' ')).collect();
+        self.run(&arguments)
+    }
+
+    /// Runs a step of `node-agent configuration`. Returns its termination message if it fails.
+    pub(crate) fn step(&self, step: &str, owner: &str) -> Result<(), String> {
+        let line = format!("node-agent configuration {step} --owner={owner} --seconds=1800");
+        let node_agent::Step::Configuration(args) =
+            node_agent::Args::parse_from(line.split(' ')).step
+        else {
+            return Err(line);
+        };
+        let variables = [
+            ("HOST_DIR".into(), self.directory.path().into()),
+            ("NODE_NAME".into(), "node-1".into()),
+        ];
+        let container = Container {
+            root: self.path("image"),
+            commands: Commands::new(variables, fs::File::create(self.path("log")).unwrap()),
+            kernel: self,
+        };
+        let exit = node_agent::configuration::run(&args, &container);
+        exit.result.map_or(Ok(()), |result| Err(result.to_string()))
     }
 
     pub(crate) fn run(&self, arguments: &[&str]) -> String {
@@ -320,5 +360,25 @@ impl Machine {
     /// Returns the uptime at which the watchdog rebooted the node.
     pub(crate) fn rebooted_at(&self) -> Option<u32> {
         self.read("rebooted").trim().parse().ok()
+    }
+}
+
+impl Kernel for Machine {
+    fn file_system_size(&self, _: &Path) -> Option<FileSystemSize> {
+        None
+    }
+
+    fn disk_usage(&self, _: &Path) -> Option<u64> {
+        None
+    }
+
+    fn change_root(&self, directory: &Path) -> io::Result<PathBuf> {
+        Ok(directory.to_owned())
+    }
+
+    fn sync(&self) {}
+
+    fn sleep(&self, _: Duration) {
+        self.write("waited", &(self.read("waited") + "\n"));
     }
 }

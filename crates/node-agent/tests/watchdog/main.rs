@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
+mod configuration;
 mod machine;
 
 use api_types::agent::{UpgradeCode, UpgradeStage};

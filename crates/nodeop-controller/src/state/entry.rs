@@ -180,6 +180,7 @@ fn finish(entry: &mut NodeStatus, phase: NodePhase) {
             workloads: None,
             soak: None,
             watchdog_seconds: None,
+            unconfirmed_boot_id: None,
             ..std::mem::take(&mut entry.internal)
         },
         ..std::mem::take(entry)

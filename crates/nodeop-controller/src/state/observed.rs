@@ -2,7 +2,7 @@
 
 use api_types::agent::{OverridableCheck, StepResult, UpgradeCode};
 use api_types::identifier;
-use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, COPY_AGENT_CONTAINER};
+use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, COPY_AGENT_CONTAINER, WATCHDOG_CONTAINER};
 use api_types::{NodeExt as _, PodExt as _};
 use console::strip_ansi_codes;
 use k8s_openapi::api::batch::v1::Job;
@@ -327,7 +327,13 @@ pub(crate) fn describe_failure(command: &str, pod: &Pod) -> Option<Explanation> 
 fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.statuses().filter(|found| {
         let name = found.name.as_str();
-        [CONTAINER_NAME, AGENT_CONTAINER, COPY_AGENT_CONTAINER].contains(&name)
+        [
+            CONTAINER_NAME,
+            AGENT_CONTAINER,
+            COPY_AGENT_CONTAINER,
+            WATCHDOG_CONTAINER,
+        ]
+        .contains(&name)
             || name.starts_with(IMAGE_CONTAINER)
     })
 }

@@ -37,7 +37,7 @@
 //!   running timer is saved only once a minute, and a crash loses at most that minute.
 //! - A change of the step clears the timers only if the node leaves its group of steps, so a loop
 //!   within a group still times out; see [`first_step_of_loop`].
-//! - Otherwise, only [`restart_preflight`], [`restart_drain`] and [`restart_soak`] reset single
+//! - Otherwise, only [`restart_preflight`] and the three functions after it reset single
 //!   timers, and `start_over` in `node::steps::disruption` clears all timers of a node that gives
 //!   up its drain. A caller must make sure that something else still bounds the wait.
 //! - The two waits for workloads are state machines that own their timers, and store them with
@@ -294,6 +294,25 @@ impl Timeouts<'_> {
         }
     }
 
+    /// Like [`Self::for_wait`], for the step of this entry. A joined node keeps its change once the
+    /// claim ends, even if it starts no Pod. So until the change is confirmed, each wait for the
+    /// node or its verify Pod leaves time for the watchdog to restore and reboot.
+    fn for_entry(&self, entry: &NodeStatus, reason: Option<WaitReason>) -> Option<Timeout> {
+        let step = entry.step?;
+        Some(match self.for_wait(step, reason) {
+            Timeout::Deadline(timer, seconds, expiry)
+                if entry.internal.unconfirmed_boot_id.is_some()
+                    && (step == NodeStep::Verifying
+                        || matches!(timer, Timer::NodeReady | Timer::Reboot)) =>
+            {
+                let fallback = i64::from(self.spec.fallback_after_seconds.unwrap_or_default());
+                let restore = i64::from(self.spec.reboot_timeout_seconds) + 2 * fallback;
+                Timeout::Deadline(timer, seconds.max(restore), expiry)
+            }
+            timeout => timeout,
+        })
+    }
+
     /// Returns what bounds a step that is proceeding normally.
     fn for_step(&self, step: NodeStep) -> Timeout {
         let spec = self.spec;
@@ -368,7 +387,7 @@ impl Timeouts<'_> {
         reason: Option<WaitReason>,
         now: Timestamp,
     ) -> Option<i64> {
-        let Timeout::Deadline(timer, seconds, _) = self.for_wait(entry.step?, reason) else {
+        let Timeout::Deadline(timer, seconds, _) = self.for_entry(entry, reason)? else {
             return None;
         };
         let remaining = seconds.saturating_sub(self.elapsed(entry, timer, now));
@@ -427,8 +446,7 @@ impl Timeouts<'_> {
             StepOutcome::Wait(reason, why) => (Some(*reason), why.clone()),
             _ => return outcome,
         };
-        let timeout = entry.step.map(|step| self.for_wait(step, reason));
-        let Some(Timeout::Deadline(timer, seconds, expiry)) = timeout else {
+        let Some(Timeout::Deadline(timer, seconds, expiry)) = self.for_entry(entry, reason) else {
             return outcome;
         };
         if self.remaining(entry, reason, now) > Some(0) {
@@ -545,6 +563,12 @@ pub(crate) fn restart_preflight(entry: &mut NodeStatus) {
 /// Resets the timer of a drain that has not started.
 pub(crate) fn restart_drain(entry: &mut NodeStatus, now: Timestamp) {
     restart(entry, Timer::Drain, now);
+}
+
+/// Resets the timer of a verification whose Pod has just confirmed the change, so that the verify
+/// command gets its whole timeout. A change is confirmed only once.
+pub(crate) fn restart_verification(entry: &mut NodeStatus, now: Timestamp) {
+    restart(entry, Timer::Check, now);
 }
 
 /// Resets the timer of a soak that a Pod has interrupted. A crash loop still times out, because the

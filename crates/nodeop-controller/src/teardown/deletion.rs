@@ -85,6 +85,17 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
                 marked => marked.unwrap_or(Cordon::RemoveOwn),
             };
             changed.insert(name, cordon);
+            if let Some(what) = restore_wait(context, name, entry, deleted, now).await? {
+                waits.insert(name.clone(), what);
+            } else if node_op.spec.fallback_after_seconds.is_some()
+                && !entry.step.is_some_and(NodeStep::has_finished_reboot)
+            {
+                let note = format!(
+                    "The change on {name} is untried. If the node is in the cluster when it is \
+                     released, it keeps the change, and will not undo it if its next boot fails."
+                );
+                publish(context, watched, Report::warning("ChangeUnguarded", note)).await;
+            }
         }
         waits.extend(control_plane_waits(context, node_op, deleted, now).await?);
     }
@@ -127,13 +138,7 @@ async fn mark(
     deleted: Timestamp,
 ) -> Result<Cordon> {
     marks::set(context, node_op, name, entry).await?;
-    let starts_no_pod = entry.step == Some(NodeStep::Verifying)
-        && entry.reason == Some(NodeReason::PodNotStarting)
-        && entry
-            .since
-            .as_ref()
-            .is_some_and(|since| deleted.duration_since(since.0) >= MAX_NORMAL_START);
-    if !starts_no_pod {
+    if !starts_no_pod(entry, deleted) {
         return Ok(Cordon::RemoveOwn);
     }
     let failed = NodeStatus {
@@ -142,6 +147,34 @@ async fn mark(
     };
     let fallback = marks::set_fallback(context, node_op, name, &failed, Service::Limited).await?;
     Ok(fallback.map_or(Cordon::RemoveOwn, |_| Cordon::Keep))
+}
+
+fn starts_no_pod(entry: &NodeStatus, deleted: Timestamp) -> bool {
+    entry.step == Some(NodeStep::Verifying)
+        && entry.reason == Some(NodeReason::PodNotStarting)
+        && entry
+            .since
+            .as_ref()
+            .is_some_and(|since| deleted.duration_since(since.0) >= MAX_NORMAL_START)
+}
+
+/// Returns the wait for a node that starts no Pod with the command's change. Without its claim, the
+/// node would keep that change, and no later NodeOp could repair it.
+async fn restore_wait(
+    context: &Context,
+    name: &str,
+    entry: &NodeStatus,
+    deleted: Timestamp,
+    now: Timestamp,
+) -> Result<Option<String>> {
+    let (Some(boot), Some(deadline)) = (&entry.internal.unconfirmed_boot_id, &entry.deadline)
+    else {
+        return Ok(None);
+    };
+    let is_pending = starts_no_pod(entry, deleted)
+        && now < deadline.0
+        && claims::read_boot_id(context, name).await?.as_ref() == Some(boot);
+    Ok(is_pending.then(|| format!("the restore of its configuration, until {}", deadline.0)))
 }
 
 /// Deletes the operation's Jobs and Pods. Returns the nodes where a command or a reboot may still

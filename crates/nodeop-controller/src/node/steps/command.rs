@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api_types::agent::{OTHER_BOOT, watchdog_seconds};
-use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, VALUE_TRUE};
+use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, VALUE_TRUE, WATCHDOG_CONTAINER};
 use api_types::nodeop::{NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
 use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::batch::v1::Job;
@@ -129,6 +129,10 @@ pub(super) async fn running(
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
+    if reconcile.node_op.spec.fallback_after_seconds.is_some() {
+        let boot = node.boot_id().unwrap_or_default().to_owned();
+        entry.internal.unconfirmed_boot_id.get_or_insert(boot);
+    }
     let since = entry.since.as_ref().map_or(reconcile.now, |since| since.0);
     let job = match reconcile
         .context
@@ -357,6 +361,14 @@ async fn unfinished(
             wait(WaitReason::Retrying, message)
         }
         Progress::Starting(_) => match pods::not_started(reconcile, node, pod).await? {
+            StepOutcome::InProgress
+                if pods::age(reconcile, &**pod) >= MIN_AGE
+                    && state(pod, WATCHDOG_CONTAINER).is_some_and(|arm| arm.running.is_some()) =>
+            {
+                let message = "Arming the watchdog. That of a recent upgrade has to end first, \
+                    which can take ten minutes.";
+                wait(WaitReason::PodStarting, message.to_owned())
+            }
             StepOutcome::InProgress if pods::age(reconcile, &**pod) >= MIN_AGE => wait(
                 WaitReason::PodStarting,
                 "Waiting for the Pod of the command to start.".to_owned(),

@@ -17,6 +17,7 @@ use crate::annotations::claims::Cordon;
 use crate::annotations::marks::{self, Service};
 use crate::annotations::verification;
 use crate::cleanup;
+use crate::node::preconditions::has_rebooted;
 use crate::node::recheck;
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -239,7 +240,10 @@ fn describe(
             Some(NodeState::Down) => advice::for_down_node(purpose, name, entry),
             _ => None,
         };
-        let rest = [facts, next_step, afterward];
+        let is_in_boot_of_command =
+            node.is_some_and(|node| node.is_ready() && !has_rebooted(node, entry));
+        let change = advice::for_unconfirmed_change(entry, is_in_boot_of_command);
+        let rest = [facts, change, next_step, afterward];
         let rest = sentences(rest.iter().flatten().map(String::as_str));
         if rest.is_empty() {
             return why.cause;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api_types::NodeExt as _;
-use api_types::names::CONTAINER_NAME;
+use api_types::names::{CONTAINER_NAME, WATCHDOG_CONTAINER};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt;
@@ -196,9 +196,12 @@ pub(super) fn warning(pod: &Pod) -> Option<String> {
     result(state(pod, CONTAINER_NAME)?.terminated.as_ref()?).warning
 }
 
-/// Returns the report at the start of the termination message of the Pod's command.
+/// Returns the report at the start of the termination message of the Pod's command. If the command
+/// has not run, the watchdog's container may have one.
 pub(super) fn report(pod: &Pod) -> Option<String> {
-    result(state(pod, CONTAINER_NAME)?.terminated.as_ref()?).report
+    [CONTAINER_NAME, WATCHDOG_CONTAINER]
+        .into_iter()
+        .find_map(|container| result(state(pod, container)?.terminated.as_ref()?).report)
 }
 
 #[cfg(test)]

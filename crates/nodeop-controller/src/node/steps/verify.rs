@@ -2,8 +2,9 @@
 
 use api_types::NodeExt as _;
 use api_types::agent::UpgradeCode;
+use api_types::names::WATCHDOG_CONTAINER;
 use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep};
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
@@ -17,10 +18,11 @@ use crate::objects::{reboot_pod_name, verify_pod, verify_pod_name};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, set_warning, warning};
-use crate::state::observed::{Progress, annotation, describe_failure, is_lost, progress};
+use crate::state::observed::{Progress, annotation, describe_failure, is_lost, progress, state};
 use crate::state::placement::has_substitute;
 use crate::state::reason::FailureReason;
 use crate::state::stall::is_stalled;
+use crate::state::timeouts::restart_verification;
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::soak;
 
@@ -47,6 +49,9 @@ pub(super) async fn verifying(
     } else {
         None
     };
+    if let Some(unconfirmed) = &mut entry.internal.unconfirmed_boot_id {
+        boot.unwrap_or_default().clone_into(unconfirmed);
+    }
     let mut pod = verify_pod(reconcile.node_op, &name, &reconcile.context.settings);
     pod.annotations_mut()
         .extend(boot.map(|boot| (ANNOTATION_BOOT_ID.to_owned(), boot.to_owned())));
@@ -60,6 +65,9 @@ pub(super) async fn verifying(
         return Ok(StepOutcome::InProgress);
     }
 
+    if has_confirmed_change(&pod) && entry.internal.unconfirmed_boot_id.take().is_some() {
+        restart_verification(entry, reconcile.now);
+    }
     if is_lost(&pod) {
         return pods::replace_pod(reconcile, &pod).await;
     }
@@ -69,7 +77,7 @@ pub(super) async fn verifying(
         }
         entry.internal.verified_boot_id = boot.map(str::to_owned);
     }
-    if spec.verify.is_some()
+    if (spec.verify.is_some() || entry.internal.unconfirmed_boot_id.is_some())
         && let Some(report) = pods::report(&pod)
     {
         entry.report = Some(report);
@@ -91,6 +99,11 @@ pub(super) async fn verifying(
         Progress::Running => StepOutcome::InProgress,
         Progress::Starting(_) => pods::not_started(reconcile, node, &pod).await?,
     })
+}
+
+fn has_confirmed_change(pod: &Pod) -> bool {
+    let exit = state(pod, WATCHDOG_CONTAINER).and_then(|confirm| confirm.terminated.as_ref());
+    exit.is_some_and(|exit| exit.exit_code == 0)
 }
 
 /// Warns if the kubelet does not have the minor version that the upgrade has installed. A binary on

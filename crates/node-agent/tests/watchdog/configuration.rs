@@ -1,0 +1,222 @@
+//! The same watchdog for a NodeOp's change, with the node agent's steps and the real rsync. In these
+//! tests, `claimed` is a Ready Node that the NodeOp claims.
+
+use std::fs;
+
+use crate::machine::{CONFIG, Machine, OWNER, SECOND_CONFIG, System};
+use crate::{LIMIT, STEP};
+
+const KEPT: &str = "usr/local/.kairos/configuration";
+const SETTING: &str = "usr/local/.state/etc-rancher.bind/k3s/config.yaml";
+const ADDED: &str = "oem/91_added.yaml";
+const CRASH: &str = "[ $now -lt 180 ] || kill -9 0\n";
+
+/// Returns a node that has no watchdog.
+fn node() -> Machine {
+    let machine = Machine::upgraded("dash", LIMIT, "0 claimed");
+    for hook in [CONFIG, SECOND_CONFIG] {
+        fs::remove_file(machine.path(hook)).unwrap();
+    }
+    fs::create_dir_all(machine.path("run/systemd/system")).unwrap();
+    machine.write(SETTING, "good");
+    machine
+}
+
+/// Returns a node on which the command has run.
+fn changed(api: &str) -> Machine {
+    let machine = node();
+    assert_eq!(machine.step("arm", OWNER), Ok(()));
+    machine.write(SETTING, "typo");
+    machine.write(ADDED, "added");
+    machine.write("api", &format!("{}\n", api.replace(", ", "\n")));
+    machine
+}
+
+fn has_change(machine: &Machine) -> bool {
+    let files = [SETTING, ADDED].map(|path| machine.read(path));
+    assert!(
+        files == ["typo", "added"] || files == ["good", ""],
+        "{files:?}"
+    );
+    files[0] == "typo"
+}
+
+fn assert_has_ended(machine: &Machine) {
+    for path in [CONFIG, SECOND_CONFIG, &format!("{KEPT}/saved")] {
+        assert!(!machine.path(path).exists(), "{path}");
+    }
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn unconfirmed_change_is_restored() {
+    for (api, due, problem) in [
+        ("0 absent", LIMIT, "has not joined its cluster"),
+        ("0 silent", 2 * LIMIT, "has not joined its cluster"),
+        (
+            "0 starting, 600 claimed",
+            600 + LIMIT,
+            "has not been verified",
+        ),
+    ] {
+        let machine = changed(api);
+        machine.boot();
+        let at = machine.rebooted_at().unwrap();
+        assert!((due..=due + STEP).contains(&at), "{api}: {at}");
+        assert!(!has_change(&machine));
+        // A stage was still writing.
+        machine.write(SETTING, "typo");
+        machine.boot();
+        assert!(!has_change(&machine));
+        assert_has_ended(&machine);
+        assert_eq!(machine.read(&format!("{KEPT}/rejected/{ADDED}")), "added");
+        assert_eq!(machine.read("oem/grubenv"), "next_entry=\n");
+        // Neither the command runs again, nor does the node succeed.
+        for step in ["arm", "confirm"] {
+            let message = machine.step(step, OWNER).unwrap_err();
+            assert!(message.starts_with("FellBack; "), "{message}");
+            assert!(message.contains(problem) && message.contains("/journal"));
+        }
+        assert_eq!(machine.step("arm", "default/next@2"), Ok(()));
+    }
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn confirmed_change_stays() {
+    let machine = changed("0 claimed, 300 silent");
+    machine.write("event", CRASH);
+    machine.boot();
+    assert!(machine.step("confirm", "default/other@2").is_err());
+    for _pod in 0..2 {
+        assert_eq!(machine.step("confirm", OWNER), Ok(()));
+    }
+    machine.write("event", "");
+    machine.watch();
+    assert_eq!(machine.rebooted_at(), None);
+    assert!(has_change(&machine));
+    assert_has_ended(&machine);
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn control_plane_node_without_gateway_confirms_nothing() {
+    let machine = changed("0 claimed");
+    machine.write("proc/net/arp", "");
+    machine.write("event", CRASH);
+    machine.boot();
+    assert!(machine.step("confirm", OWNER).is_err());
+    machine.write("event", "");
+    machine.watch();
+    assert!(!has_change(&machine));
+}
+
+/// The machine's uptime is 9000 s when the command runs.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn time_counts_from_last_join_in_boot_of_command() {
+    let machine = changed("0 claimed, 10000 silent, 13000 claimed, 16000 absent");
+    machine.watch();
+    let at = machine.rebooted_at().unwrap();
+    assert!(at.abs_diff(16000 + LIMIT) <= STEP, "{at}");
+    assert!(!has_change(&machine));
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn joined_node_without_claim_keeps_change() {
+    // The annotation of an upgrade does not concern this watchdog.
+    for api in ["0 joined, 300 absent", "0 unverified"] {
+        let machine = changed(api);
+        machine.boot();
+        assert_eq!(machine.rebooted_at(), None);
+        assert!(has_change(&machine));
+        assert_has_ended(&machine);
+    }
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn further_pod_saves_nothing_and_third_boot_restores() {
+    let machine = changed("0 absent");
+    assert_eq!(machine.step("arm", OWNER), Ok(()));
+    machine.write("event", CRASH);
+    let boots = [(); 3].map(|()| (machine.boot().0, has_change(&machine)));
+    assert_eq!(boots.map(|boot| boot.1), [true, true, false]);
+    assert_eq!(boots.map(|boot| boot.0), [System::New; 3]);
+    let message = machine.step("confirm", OWNER).unwrap_err();
+    assert!(message.contains("has restarted twice"), "{message}");
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn power_cut_at_each_write_ends_restored() {
+    for cut in 1.. {
+        let machine = changed("0 absent");
+        machine.write("step", &format!("{LIMIT}\n"));
+        machine.write("cut", &format!("{cut}\n"));
+        for _ in 0..2 {
+            if machine.read("cut").trim() != "0" {
+                machine.boot();
+            }
+        }
+        let was_cut = machine.read("cut").trim() == "0";
+        fs::remove_file(machine.path("cut")).unwrap();
+        machine.boot();
+        machine.boot();
+        assert!(!has_change(&machine), "{cut}");
+        assert_has_ended(&machine);
+        if !was_cut {
+            break;
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn upgrade_that_follows_undoes_only_its_image() {
+    let machine = changed("0 claimed");
+    machine.arm(LIMIT);
+    machine.write("api", "0 absent\n");
+    machine.boot();
+    assert_eq!(machine.boot().0, System::Previous);
+    assert!(has_change(&machine));
+}
+
+#[test]
+fn watchdog_of_upgrade_is_awaited_and_never_replaced() {
+    let machine = Machine::upgraded("dash", LIMIT, "0 claimed");
+    let hook = machine.read(CONFIG);
+    let message = machine.step("arm", OWNER).unwrap_err();
+    assert!(message.contains(CONFIG), "{message}");
+    assert_eq!(machine.read("waited").lines().count() * 5, 600);
+    assert_eq!(machine.read(CONFIG), hook);
+}
+
+#[test]
+fn failed_trial_arms_nothing() {
+    let machine = node();
+    machine.write("api", "0 absent\n");
+    let message = machine.step("arm", OWNER).unwrap_err();
+    assert!(message.contains("certificate of its kubelet"), "{message}");
+    assert_has_ended(&machine);
+}
+
+#[test]
+fn check_names_what_node_lacks() {
+    let machine = node();
+    let lacks = |what: &str| {
+        let message = machine.step("check", OWNER).unwrap_err();
+        assert!(message.contains(what), "{message}");
+    };
+    lacks("does not run an installed Kairos");
+    machine.write("etc/kairos-release", "KAIROS_VERSION=v1\n");
+    // The link to the machine's shell does not resolve within the node.
+    lacks("has no sh");
+    machine.write("usr/bin/sh", "");
+    assert_eq!(machine.step("check", OWNER), Ok(()));
+    fs::remove_file(machine.path("bin/rsync")).unwrap();
+    lacks("has no rsync");
+    fs::remove_dir(machine.path("run/systemd/system")).unwrap();
+    lacks("does not run systemd");
+}

@@ -1,0 +1,94 @@
+//! The init containers for `spec.fallbackAfterSeconds`. `configuration.rs` in the node agent says
+//! what they do. Pure.
+
+use api_types::agent::MARKER_DIRECTORY;
+use api_types::names::{ENV_HOST_DIR, ENV_NODE_NAME, WATCHDOG_CONTAINER};
+use api_types::nodeop::NodeOp;
+use k8s_openapi::api::core::v1::{Container, HostPathVolumeSource, PodSpec, Volume, VolumeMount};
+use kube::ResourceExt as _;
+
+use super::{
+    BuildSettings, agent_container, host_mount, host_volume, privileged, read_only,
+    root_with_host_files, variable,
+};
+
+const MARKER_VOLUME: &str = "marker";
+
+/// Returns a container that sees the node read-only, or `None` if the NodeOp has no fallback.
+fn container(
+    node_op: &NodeOp,
+    node: &str,
+    settings: &BuildSettings,
+    step: &str,
+) -> Option<Container> {
+    let spec = &node_op.spec;
+    let seconds = format!("--seconds={}", spec.fallback_after_seconds?);
+    // The watchdog compares this with the claim of its Node.
+    let (namespace, name, uid) = (node_op.namespace()?, node_op.name_any(), node_op.uid()?);
+    let owner = format!("--owner={namespace}/{name}@{uid}");
+    Some(Container {
+        name: WATCHDOG_CONTAINER.to_owned(),
+        env: Some(vec![
+            variable(ENV_HOST_DIR, &spec.host_mount_path),
+            variable(ENV_NODE_NAME, node),
+        ]),
+        security_context: Some(root_with_host_files()),
+        volume_mounts: Some(vec![read_only(host_mount(spec))]),
+        ..agent_container(spec, settings, &["configuration", step, &owner, &seconds])
+    })
+}
+
+pub(super) fn check_container(
+    node_op: &NodeOp,
+    node: &str,
+    settings: &BuildSettings,
+) -> Option<Container> {
+    container(node_op, node, settings, "check")
+}
+
+pub(super) fn arm_container(
+    node_op: &NodeOp,
+    node: &str,
+    settings: &BuildSettings,
+) -> Option<Container> {
+    Some(Container {
+        security_context: Some(privileged()),
+        volume_mounts: Some(vec![host_mount(&node_op.spec)]),
+        ..container(node_op, node, settings, "arm")?
+    })
+}
+
+/// Adds the container that confirms the change to a verify Pod, unless the node's entry shows that
+/// nothing is left to confirm. The Pod has the Pod network, so its start tests that too.
+pub(super) fn with_confirmation(
+    node_op: &NodeOp,
+    node: &str,
+    settings: &BuildSettings,
+    mut pod: PodSpec,
+) -> PodSpec {
+    let status = node_op.status.as_ref();
+    let entry = status.and_then(|status| status.node_statuses.get(node));
+    if entry.is_some_and(|entry| entry.internal.unconfirmed_boot_id.is_some())
+        && let Some(mut confirm) = container(node_op, node, settings, "confirm")
+    {
+        let mounts = confirm.volume_mounts.get_or_insert_default();
+        mounts.push(VolumeMount {
+            name: MARKER_VOLUME.to_owned(),
+            mount_path: format!("{}{MARKER_DIRECTORY}", node_op.spec.host_mount_path),
+            ..VolumeMount::default()
+        });
+        pod.init_containers
+            .get_or_insert_default()
+            .insert(0, confirm);
+        let volumes = pod.volumes.get_or_insert_with(|| vec![host_volume()]);
+        volumes.push(Volume {
+            name: MARKER_VOLUME.to_owned(),
+            host_path: Some(HostPathVolumeSource {
+                path: MARKER_DIRECTORY.to_owned(),
+                type_: Some("DirectoryOrCreate".to_owned()),
+            }),
+            ..Volume::default()
+        });
+    }
+    pod
+}
