@@ -9,19 +9,19 @@ use serde_json::Value;
 
 use crate::setting::Setting;
 use crate::state::faults::Fault;
-use crate::state::machine::{LastUpgrade, Machine, System, Watchdog};
+use crate::state::machine::{LastUpgrade, Machine, Subject, System, Watchdog};
 use crate::state::pod::{Exit, Purpose};
 use crate::store::{Kind, Object, items, text};
 use crate::time::{START, Seconds};
 use crate::world::World;
 
 /// Exit code of the agent's boot ID check if the node has rebooted.
-pub(crate) const OTHER_BOOT: i32 = 75;
+const OTHER_BOOT: i32 = 75;
 /// Default of the agent's `--grace-seconds`, after which it forces the reboot.
 const FORCE_AFTER: Seconds = 300;
 
 /// Returns the value of a container's flag, written as `--name value` or `--name=value`.
-fn flag<'a>(container: &'a Value, name: &str) -> Option<&'a str> {
+pub(crate) fn flag<'a>(container: &'a Value, name: &str) -> Option<&'a str> {
     let mut arguments = items(&container["args"]).iter().map(text);
     let rest = arguments.find_map(|argument| argument.strip_prefix(name))?;
     rest.strip_prefix('=').or_else(|| arguments.next())
@@ -96,7 +96,7 @@ fn install(machine: &mut Machine, pod: &Object, image: System, request: &str) {
 }
 
 impl World {
-    /// Runs an injected init container, and the boot ID check that precedes a command. Returns the
+    /// Runs an injected init container, that of the watchdog, and the boot ID check. Returns the
     /// exit of the first that fails.
     pub(crate) fn run_init_container(&mut self, pod: &Object) -> Option<Exit> {
         let state = self.pods[pod.name()].clone();
@@ -110,6 +110,9 @@ impl World {
                 init_container: Some("injected"),
                 ..Exit::new(1, "it failed")
             });
+        }
+        if let Some(exit) = self.run_watchdog_container(pod, &state.node) {
+            return Some(exit);
         }
         if state.purpose != Purpose::Command {
             return None;
@@ -237,6 +240,7 @@ impl World {
             machine.watchdog = options["fallbackAfterSeconds"]
                 .as_u64()
                 .map(|seconds| Watchdog {
+                    subject: Subject::Image,
                     armed_in: machine.boot,
                     join_seconds: seconds,
                     verify_seconds: seconds.max(verify_timeout + 120),
@@ -348,6 +352,7 @@ impl World {
             return None;
         }
         self.check_reboot(&state.operation, node);
+        self.forget_orderly_boot(node);
         self.reboot(node);
         None
     }

@@ -9,6 +9,7 @@
 
 mod apps;
 mod at_most_once;
+mod configuration;
 mod cordons;
 mod drained;
 mod limits;
@@ -377,6 +378,12 @@ impl World {
         let work = self.history.work(operation, node);
         work.command_started = true;
         work.boot = boot;
+        if work.is_undone {
+            let explanation = format!("{node} has restored its configuration");
+            self.violate("G1 command-after-restore", explanation);
+        }
+        let changes = &mut self.machine(node).configuration.on_disk;
+        changes.insert(operation.to_owned());
         if self.history.operations[operation].reboots() {
             self.history.attempt(operation, node).verification = None;
         }

@@ -2,8 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::commands::OTHER_BOOT;
-use crate::store::{Kind, Object, text};
+use crate::store::{Kind, Object, items, text};
 use crate::time::{seconds, timestamp};
 use crate::world::{Actor, Deletion, FOREGROUND, World};
 
@@ -42,9 +41,15 @@ impl World {
             .partition(|pod| pod["status"]["phase"] == "Failed");
         let created = seconds(&job["metadata"]["creationTimestamp"]).unwrap();
         let deadline = spec["activeDeadlineSeconds"].as_u64();
-        let is_other_boot = |pod: &&Object| {
-            let state = &pod["status"]["initContainerStatuses"][0]["state"];
-            state["terminated"]["exitCode"] == OTHER_BOOT
+        let fails_job = |pod: &&Object| {
+            let init = &pod["status"]["initContainerStatuses"][0];
+            items(&spec["podFailurePolicy"]["rules"])
+                .iter()
+                .any(|rule| {
+                    let rule = &rule["onExitCodes"];
+                    rule["containerName"] == init["name"]
+                        && items(&rule["values"]).contains(&init["state"]["terminated"]["exitCode"])
+                })
         };
         if others
             .iter()
@@ -59,7 +64,7 @@ impl World {
             for pod in others {
                 self.delete(Kind::Pod, pod, Deletion::default(), Actor::Kubernetes);
             }
-        } else if spec["podFailurePolicy"].is_object() && failed.iter().any(is_other_boot) {
+        } else if failed.iter().any(fails_job) {
             self.finish_job(job, "Failed", "PodFailurePolicy");
         } else if failed.len() as u64 > spec["backoffLimit"].as_u64().unwrap() {
             self.finish_job(job, "Failed", "BackoffLimitExceeded");

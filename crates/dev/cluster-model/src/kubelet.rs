@@ -4,7 +4,6 @@ use api_types::names::{LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT};
 use serde_json::{Value, json};
 
 use crate::machines::is_ready;
-use crate::setting::Setting;
 use crate::state::faults::Fault;
 use crate::state::machine::Power;
 use crate::state::pod::{Exit, LostRun, PodState, Purpose, Report, Run};
@@ -67,6 +66,7 @@ impl World {
             replica: None,
             pin: None,
             is_ready: false,
+            has_confirmed: false,
             restarts: 0,
             lost_run: None,
             crash_loop: None,
@@ -94,7 +94,7 @@ impl World {
                 }
                 continue;
             }
-            if self.machines[&node].power != Power::On {
+            if self.machines[&node].power != Power::On || !self.has_kubelet(&node) {
                 continue;
             }
             if let Some(run) = self.advance(&pod) {
@@ -180,8 +180,11 @@ impl World {
         if state.restarts > 0 && !self.is_due(self.machines[&state.node].booted_at + RESTART) {
             return None;
         }
-        if self.suffers_from(&state.node, Setting::ImageStartsNoPod) {
+        if self.starts_no_pod(&state.node) {
             return (state.run != Run::StartFailing).then_some(Run::StartFailing);
+        }
+        if self.waits_for_other_watchdog(pod, &state.node) {
+            return None;
         }
         // A Pod that has run before stays in the `Running` phase.
         if state.restarts == 0

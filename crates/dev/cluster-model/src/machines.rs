@@ -9,7 +9,7 @@ use crate::scenario::{NEW_IMAGE, OLD_IMAGE};
 use crate::setting::Setting;
 use crate::state::app::Shutdown;
 use crate::state::faults::Fault;
-use crate::state::machine::{Health, Heartbeat, Machine, Power, Role, System};
+use crate::state::machine::{Configuration, Health, Heartbeat, Machine, Power, Role, System};
 use crate::store::{Kind, Object, text};
 use crate::time::{Seconds, local_timestamp};
 use crate::world::{Actor, World};
@@ -71,6 +71,7 @@ impl World {
             runs_passive: false,
             stays_passive: false,
             watchdog: None,
+            configuration: Configuration::default(),
             last_upgrade: None,
             clock_error: match role {
                 Role::ControlPlane => 0,
@@ -163,6 +164,7 @@ impl World {
         let has_run_new_image = machine.booted.image == NEW_IMAGE;
         machine.booted = machine.active.clone();
         machine.runs_passive = machine.stays_passive;
+        machine.configuration.booted = machine.configuration.on_disk.clone();
         if self.suffers_from(name, Setting::ImageDoesNotBoot) {
             let machine = self.machine(name);
             machine.booted = machine.passive.clone();
@@ -258,8 +260,10 @@ impl World {
             }
         }
         let now = self.now;
-        for machine in self.machines.values_mut() {
-            machine.heartbeat = match (machine.heartbeat, is_up && machine.power == Power::On) {
+        for name in self.machine_names() {
+            let reports = is_up && self.has_kubelet(&name);
+            let machine = self.machines.get_mut(&name).unwrap();
+            machine.heartbeat = match (machine.heartbeat, reports && machine.power == Power::On) {
                 (Heartbeat::Stopped { .. }, true) => Heartbeat::Since(now),
                 (Heartbeat::Since(_), false) => Heartbeat::Stopped {
                     last: machine.last_heartbeat(now),

@@ -75,9 +75,12 @@ impl World {
     /// Returns `false` while the node of the controllers runs an image that harms them. No drain
     /// evicts the nodeop-controller and its node is Ready, so it does not move to another node.
     pub(crate) fn can_run_operator(&self) -> bool {
-        ![Setting::ImageStartsNoPod, Setting::ImageCutsOffApi]
-            .into_iter()
-            .any(|defect| self.suffers_from(self.operator_node, defect))
+        let node = self.operator_node;
+        let has_booted_kubelet =
+            self.has_kubelet(node) || self.machines[node].configuration.booted.is_empty();
+        has_booted_kubelet
+            && !self.starts_no_pod(node)
+            && !self.suffers_from(node, Setting::ImageCutsOffApi)
     }
 
     /// Returns since when the nodeop-controller has been able to work without a break.

@@ -115,6 +115,8 @@ pub(crate) enum Operation {
     WatchedUpgrade,
     /// Like `WatchedUpgrade`, with `rollbackOnFailure`.
     RollbackUpgrade,
+    /// A NodeOp with `fallbackAfterSeconds`, whose Job repeats its command even in another boot.
+    Configure,
 }
 
 impl Operation {
@@ -130,7 +132,7 @@ impl Operation {
     }
 
     pub(crate) fn reboots(self) -> bool {
-        self == Self::Reboot || self.is_upgrade()
+        matches!(self, Self::Reboot | Self::Configure) || self.is_upgrade()
     }
 
     pub(crate) fn kind(self) -> Kind {
@@ -157,6 +159,10 @@ impl Operation {
                 "cordon": true, "drainOptions": drain, "rebootOnSuccess": true,
                 "rebootTimeoutSeconds": 200, "maxFailures": 1, "minReadySeconds": 15,
                 "preflight": {"command": ["true"]}, "verify": {"command": ["true"]},
+            }),
+            Self::Configure => json!({
+                "drainOptions": drain, "rebootOnSuccess": true, "rebootTimeoutSeconds": 200,
+                "fallbackAfterSeconds": 300, "idempotent": true,
             }),
             Self::Upgrade => json!({"image": NEW_IMAGE, "maxFailures": "34%"}),
             // A machine that fails later is back before the end of this soak.
@@ -188,7 +194,7 @@ impl Operation {
             spec["fallbackAfterSeconds"] = json!(0);
         } else {
             spec["command"] = json!(["true"]);
-            spec["backoffLimit"] = json!(0);
+            spec["backoffLimit"] = json!(u8::from(self == Self::Configure));
             spec["nodeReadyTimeoutSeconds"] = json!(NODE_READY_TIMEOUT);
         }
         if self.arms_watchdog() {
@@ -296,6 +302,7 @@ impl Scenario {
     /// image, which fails the node by itself.
     pub(crate) fn starts_with_failure(&self) -> bool {
         !self.setting.is_bad_image()
+            && !self.setting.is_bad_change()
             && !self.operation.arms_watchdog()
             && self
                 .events
@@ -311,7 +318,7 @@ impl Scenario {
             Setting::CrowdedEmptyDir => self.operation == Operation::Reboot && hosts > 1,
             // The critical Pod has nowhere to go, so that the PDB is never lifted.
             Setting::Storage => hosts == 1 && self.shape != Shape::Single,
-            setting => setting.is_bad_image(),
+            setting => setting.is_bad_image() || setting.is_bad_change(),
         }
     }
 
@@ -420,7 +427,7 @@ impl Scenario {
         let is_extreme = matches!(self.shape, Shape::Single | Shape::Four);
         match (self.operation, self.setting) {
             (_, Setting::Basic) => true,
-            (_, setting) if setting.needs_watchdog() => false,
+            (_, setting) if setting.needs_watchdog() || setting.is_bad_change() => false,
             (operation, Setting::SlowCommand) => {
                 operation == Operation::Reboot && self.shape == Shape::Pair
             }

@@ -65,6 +65,13 @@ pub(crate) enum Setting {
     ImageCutsOffApi,
     /// The controller manager does not run, so that no Job gets a Pod. The verification fails.
     ImageLacksControllerManager,
+
+    /// The kubelet stops as soon as the command has started.
+    CommandStopsKubelet,
+    /// The kubelet does not start in a boot with the command's change.
+    ChangeStopsKubelet,
+    /// In a boot with the command's change, the kubelet is Ready, but no container starts.
+    ChangeStartsNoPod,
 }
 
 impl Setting {
@@ -125,6 +132,13 @@ impl Setting {
                 | Self::ImageDiesLater
                 | Self::ImageFallsBackLater
         ) || self.needs_watchdog()
+    }
+
+    pub(crate) fn is_bad_change(self) -> bool {
+        matches!(
+            self,
+            Self::CommandStopsKubelet | Self::ChangeStopsKubelet | Self::ChangeStartsNoPod
+        )
     }
 
     /// Returns `true` if the image can keep every operation from running, until the node falls

@@ -76,6 +76,44 @@ pub fn rollback_table(controllers: Controllers, coverage: Coverage) -> Vec<Scena
     scenarios
 }
 
+/// Returns the table for a NodeOp's `fallbackAfterSeconds`: each disturbance at each step from the
+/// command on. With [`Coverage::Rotating`], the changes and the shapes take turns.
+pub fn configuration_table(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
+    use Disturbance as D;
+    use Role::{ControlPlane, Worker};
+    let routine = [
+        D::PowerCut,
+        D::ContainerFails,
+        D::Delete,
+        D::DeleteJob,
+        D::SecondOperation,
+        D::ApiOutage,
+        D::CrashAfterWrite,
+    ];
+    let mut scenarios = Vec::new();
+    let mut cells = BTreeMap::<String, Vec<Scenario>>::new();
+    for (shape, role, setting) in [
+        (Shape::Pair, Worker, Setting::Basic),
+        (Shape::Pair, Worker, Setting::CommandStopsKubelet),
+        (Shape::Four, Worker, Setting::ChangeStartsNoPod),
+        (Shape::Servers, ControlPlane, Setting::ChangeStopsKubelet),
+        (Shape::Single, ControlPlane, Setting::ChangeStartsNoPod),
+    ] {
+        let base = Scenario::new(Operation::Configure, shape, role, setting);
+        let mut moments = steps(&base, controllers, World::is_over);
+        moments.retain(|(moment, _)| matches!(moment, Moment::Step(step) if step.has_drained()));
+        for event in events(&base, &moments, coverage) {
+            if coverage == Coverage::Full || routine.contains(&event.disturbance) {
+                let key = format!("{:?}", (event.moment, event.disturbance));
+                cells.entry(key).or_default().push(base.with(&[event]));
+            }
+        }
+        scenarios.push(base);
+    }
+    scenarios.extend(choose(cells, coverage));
+    scenarios
+}
+
 fn is_routine_in_rollback(disturbance: Disturbance) -> bool {
     use Disturbance as D;
     matches!(

@@ -1,6 +1,6 @@
 //! G6: every operation and every deletion ends, waits are explained, and results are true.
 
-use crate::scenario::MAIN;
+use crate::scenario::{MAIN, Operation};
 use crate::state::faults::Fault;
 use crate::state::history::{Cordon, entries, has_failed, is_terminal};
 use crate::state::machine::Power;
@@ -88,7 +88,9 @@ impl World {
                 // The sweep notices a fallback only after the node's claim has ended.
                 || (machine.runs_passive && self.has_pending_verification(name))
         });
-        if may_fall_back && self.scenario.operation.arms_watchdog() && is_in_time {
+        let operation = self.scenario.operation;
+        let has_watchdog = operation.arms_watchdog() || operation == Operation::Configure;
+        if may_fall_back && has_watchdog && is_in_time {
             self.history.last_busy = self.now;
         }
         let nodes = self.store.list(Kind::Node);
@@ -101,6 +103,7 @@ impl World {
         self.check_leftovers();
         self.check_pending_images();
         self.check_returns_are_shown();
+        self.check_bad_changes_are_undone();
         self.check_waits_were_needed();
         self.check_new_node_was_reached();
         true
@@ -238,6 +241,7 @@ impl World {
             }
             if reboots {
                 self.check_success(operation, node);
+                self.check_change_is_kept(operation, node);
                 self.check_no_crash_loop(operation, node);
             }
         }

@@ -57,6 +57,8 @@ pub(crate) struct Work {
     pub(crate) job_deleted_unseen: bool,
     pub(crate) command_started: bool,
     pub(crate) command_succeeded: bool,
+    /// The machine has undone the command's change.
+    pub(crate) is_undone: bool,
     /// The verification of a rollback has passed.
     pub(crate) is_verified: bool,
     /// The boot in which the command started.

@@ -1,6 +1,6 @@
 //! A machine as it really is, whatever its Node shows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::time::Seconds;
 
@@ -63,10 +63,43 @@ pub(crate) fn version(image: &str) -> &str {
     image.rsplit(':').next().unwrap()
 }
 
-/// The rollback watchdog that an upgrade has installed.
+/// The changes that commands have made to a machine, each as the UID of its NodeOp.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Configuration {
+    pub(crate) on_disk: BTreeSet<String>,
+    /// The changes with which the current boot has started.
+    pub(crate) booted: BTreeSet<String>,
+    pub(crate) guard: Option<Guard>,
+}
+
+/// What the last NodeOp with `fallbackAfterSeconds` has left on a machine.
+#[derive(Clone, Debug)]
+pub(crate) struct Guard {
+    /// The NodeOp, as a claim names it.
+    pub(crate) owner: String,
+    pub(crate) marker: Marker,
+    pub(crate) saved: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Marker {
+    Armed,
+    Confirmed,
+    Restored,
+}
+
+/// What a watchdog would undo.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Subject {
+    Image,
+    Configuration,
+}
+
+/// The rollback watchdog that an operation has installed.
 #[derive(Clone, Debug)]
 pub(crate) struct Watchdog {
-    /// The boot in which it was installed. It runs in later ones.
+    pub(crate) subject: Subject,
+    /// The boot in which it was installed. That of an upgrade runs only in later ones.
     pub(crate) armed_in: u32,
     pub(crate) join_seconds: Seconds,
     pub(crate) verify_seconds: Seconds,
@@ -123,6 +156,7 @@ pub(crate) struct Machine {
     /// Whether it boots its passive system until the next upgrade. `active` is then a copy of it.
     pub(crate) stays_passive: bool,
     pub(crate) watchdog: Option<Watchdog>,
+    pub(crate) configuration: Configuration,
     pub(crate) last_upgrade: Option<LastUpgrade>,
     /// Seconds by which its clock is ahead.
     pub(crate) clock_error: i64,

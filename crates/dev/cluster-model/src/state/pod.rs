@@ -1,6 +1,6 @@
 //! What really happens in a Pod, and the status that a kubelet reports for it.
 
-use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME};
+use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, WATCHDOG_CONTAINER};
 use serde_json::{Value, json};
 
 use crate::state::app::Replica;
@@ -110,6 +110,8 @@ pub(crate) struct PodState {
     pub(crate) pin: Option<&'static str>,
     /// Whether it works now, whatever its status shows.
     pub(crate) is_ready: bool,
+    /// Whether its init container has confirmed a change.
+    pub(crate) has_confirmed: bool,
     /// How often a boot has restarted its container.
     pub(crate) restarts: u32,
     pub(crate) lost_run: Option<LostRun>,
@@ -202,10 +204,15 @@ impl PodState {
             ready["reason"] = json!("ContainersNotReady");
             ready["message"] = json!("containers with unready status: [app]");
         }
-        json!({
+        let mut status = json!({
             "phase": if sidecar_runs { "Running" } else { phase },
             "conditions": [ready],
             "containerStatuses": containers,
-        })
+        });
+        if self.has_confirmed {
+            let state = json!({"terminated": {"exitCode": 0}});
+            status["initContainerStatuses"] = json!([container(WATCHDOG_CONTAINER, state)]);
+        }
+        status
     }
 }

@@ -12,7 +12,8 @@ mod situations;
 use std::fmt::Write as _;
 
 use cluster_model::{
-    Coverage, Judgment, Scenario, SearchResult, random, rollback_table, search, shrink, table,
+    Coverage, Judgment, Scenario, SearchResult, configuration_table, random, rollback_table,
+    search, shrink, table,
 };
 use controllers::controllers;
 use environment::{number, variable};
@@ -23,7 +24,8 @@ const POD_START_SECONDS: u32 = 120;
 
 const EXCEPTIONS: &str = include_str!("exceptions.txt");
 /// Cases of the full table that have shown a bug in a controller, and so run on every change.
-const REGRESSIONS: [&str; 12] = [
+const REGRESSIONS: [&str; 13] = [
+    "Configure/Pair/Worker/CommandStopsKubelet/Running+2:DenyHostPid",
     "Reboot/Pair/ControlPlane/Failed+2:Restore",
     "Upgrade/Four/Worker/SlowStart/Draining+0:InjectFailingInit",
     "Upgrade/Four/Worker/SlowStart/Draining+2:UnreliableRequests",
@@ -39,7 +41,7 @@ const REGRESSIONS: [&str; 12] = [
 ];
 /// Number of random scenarios, unless `MODEL_TIMES` multiplies it.
 const RANDOM_SCENARIOS: u64 = 60;
-/// Like `RANDOM_SCENARIOS`, for the table of rollbacks.
+/// Like `RANDOM_SCENARIOS`, for the tables of rollbacks and of configurations.
 const RANDOM_ROLLBACKS: u64 = 10;
 
 fn scenarios(exceptions: &Exceptions) -> Vec<Scenario> {
@@ -53,11 +55,15 @@ fn scenarios(exceptions: &Exceptions) -> Vec<Scenario> {
     let seeds = first..first + RANDOM_SCENARIOS * number("TIMES").unwrap_or(1);
     let combined: Vec<_> = seeds.map(|seed| random(&scenarios, seed)).collect();
     scenarios.extend(combined);
-    let rollbacks = rollback_table(controllers, coverage);
-    println!("{} cases in the table of rollbacks", rollbacks.len());
-    let seeds = first..first + RANDOM_ROLLBACKS * number("TIMES").unwrap_or(1);
-    scenarios.extend(seeds.map(|seed| random(&rollbacks, seed)));
-    scenarios.extend(rollbacks);
+    for (name, cases) in [
+        ("rollbacks", rollback_table(controllers, coverage)),
+        ("configurations", configuration_table(controllers, coverage)),
+    ] {
+        println!("{} cases in the table of {name}", cases.len());
+        let seeds = first..first + RANDOM_ROLLBACKS * number("TIMES").unwrap_or(1);
+        scenarios.extend(seeds.map(|seed| random(&cases, seed)));
+        scenarios.extend(cases);
+    }
     if coverage == Coverage::Rotating {
         let named = REGRESSIONS.into_iter().chain(exceptions.cases());
         scenarios.extend(named.map(|case| case.parse::<Scenario>().unwrap()));

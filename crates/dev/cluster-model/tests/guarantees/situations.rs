@@ -638,3 +638,51 @@ mod late_fallback {
         assert_eq!(ending.status["summary"]["skipped"], 2);
     }
 }
+
+mod configuration {
+    use super::*;
+
+    #[test]
+    fn bad_change_undoes_itself_and_stops_rollout() {
+        let settings = [
+            "CommandStopsKubelet",
+            "ChangeStopsKubelet",
+            "ChangeStartsNoPod",
+        ];
+        let names = settings.map(|setting| format!("Configure/Four/Worker/{setting}"));
+        for ending in play_all(&names) {
+            assert_eq!(state(&ending, "w1"), ("v1", 1, true));
+            assert!(ending.time_of(&["w1 is Failed", "has restored"]).is_some());
+            assert_eq!(ending.machines["w2"].reboots, 0);
+        }
+    }
+
+    #[test]
+    fn deletion_waits_for_node_that_starts_no_pod() {
+        let ending = play("Configure/Four/Worker/ChangeStartsNoPod/Verifying+150:Delete");
+        assert_eq!(state(&ending, "w1"), ("v1", 1, false));
+    }
+
+    #[test]
+    fn pause_or_deletion_undoes_no_good_change() {
+        let names: Vec<String> = ["AwaitingReboot+0", "Rebooting+5", "Verifying+0"]
+            .into_iter()
+            .flat_map(|moment| ["Pause", "Delete"].map(|what| format!("{moment}:{what}")))
+            .map(|event| format!("Configure/Pair/Worker/{event}"))
+            .collect();
+        for ending in play_all(&names) {
+            assert_eq!(state(&ending, "w1"), ("v1", 0, false));
+        }
+    }
+
+    #[test]
+    fn failure_before_confirmation_says_what_becomes_of_change() {
+        for (event, expected) in [
+            ("Running+2:UnevictablePod", "Its change is untried"),
+            ("Rebooting+5:Die", "may have restored its configuration"),
+        ] {
+            let ending = play(&format!("Configure/Four/Worker/{event}"));
+            assert!(ending.time_of(&["w1 is Failed", expected]).is_some());
+        }
+    }
+}

@@ -38,6 +38,9 @@ const CACHE_DELAY_SECONDS: i64 = 10;
 /// Time after which a Job without a Pod is reported. The Job controller needs minutes for thousands
 /// of Jobs.
 const MAX_WITHOUT_POD: SignedDuration = SignedDuration::from_mins(5);
+/// Time after the failure of a Pod by which its Job has created the next one. The Job controller
+/// backs off for ten minutes at most.
+const MAX_BACKOFF: SignedDuration = SignedDuration::from_mins(11);
 /// Time after the end of its grace period at which a Pod that still exists is reported.
 const MAX_TERMINATION_DELAY: SignedDuration = SignedDuration::from_mins(1);
 /// The Job controller's reason for a Job that has reached `activeDeadlineSeconds`.
@@ -319,7 +322,7 @@ async fn unfinished(
     if let Some((reason, message)) = termination_cause(entry, job) {
         return wait(reason, message);
     }
-    let Some(pod) = pod else {
+    let Some(pod) = pod.filter(|pod| !is_overdue_for_retry(reconcile, pod)) else {
         if time_in_step(reconcile, entry) < MAX_WITHOUT_POD {
             return Ok(StepOutcome::InProgress);
         }
@@ -388,6 +391,14 @@ async fn unfinished(
     }
 }
 
+/// Returns `true` if the Job should have replaced this failed Pod by now. The exit has the node's
+/// clock, so the Pod has to be that old too.
+fn is_overdue_for_retry(reconcile: &ReconcileContext<'_>, pod: &Pod) -> bool {
+    pod.phase() == Some("Failed")
+        && pods::age(reconcile, pod) >= MAX_BACKOFF
+        && time_since_exit(reconcile, pod).is_none_or(|time| time >= MAX_BACKOFF)
+}
+
 /// Returns `true` if the Job of a node should have a Pod by now, and has none.
 pub(super) fn lacks_pod(reconcile: &ReconcileContext<'_>, node: &str, entry: &NodeStatus) -> bool {
     entry.step == Some(NodeStep::Running)
@@ -398,7 +409,7 @@ pub(super) fn lacks_pod(reconcile: &ReconcileContext<'_>, node: &str, entry: &No
             .is_some_and(|job| !has_had_pods(&job) && reconcile.context.pods_of(&*job).is_empty())
 }
 
-/// Returns how long ago the command exited, by the node's clock. No deadline depends on it.
+/// Returns how long ago the command exited, by the node's clock.
 fn time_since_exit(reconcile: &ReconcileContext<'_>, pod: &Pod) -> Option<SignedDuration> {
     let terminated = state(pod, CONTAINER_NAME)?.terminated.as_ref()?;
     Some(

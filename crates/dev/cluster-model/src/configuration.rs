@@ -1,0 +1,112 @@
+//! What a NodeOp's `fallbackAfterSeconds` does on a machine: the init containers, and the restore.
+//! The module `watchdog` decides when.
+
+use api_types::names::WATCHDOG_CONTAINER;
+use serde_json::Value;
+
+use crate::commands::flag;
+use crate::scenario::MAIN;
+use crate::setting::Setting;
+use crate::state::machine::{Guard, Marker, Subject, Watchdog};
+use crate::state::pod::Exit;
+use crate::store::{Object, items, text};
+use crate::world::World;
+
+fn container(pod: &Object) -> Option<&Value> {
+    items(&pod["spec"]["initContainers"])
+        .iter()
+        .find(|container| container["name"] == WATCHDOG_CONTAINER)
+}
+
+impl World {
+    /// Returns `true` if the machine's configuration has a change that has this defect.
+    fn has_bad_change(&self, name: &str, defect: Setting) -> bool {
+        let configuration = &self.machines[name].configuration;
+        let changes = match defect {
+            Setting::CommandStopsKubelet => &configuration.on_disk,
+            _ => &configuration.booted,
+        };
+        self.scenario.setting == defect
+            && changes
+                .iter()
+                .any(|operation| self.history.operations[operation].request == MAIN)
+    }
+
+    pub(crate) fn has_kubelet(&self, name: &str) -> bool {
+        !self.has_bad_change(name, Setting::ChangeStopsKubelet)
+            && !self.has_bad_change(name, Setting::CommandStopsKubelet)
+    }
+
+    pub(crate) fn starts_no_pod(&self, name: &str) -> bool {
+        self.suffers_from(name, Setting::ImageStartsNoPod)
+            || self.has_bad_change(name, Setting::ChangeStartsNoPod)
+    }
+
+    /// Returns the marker on the machine, if it belongs to the NodeOp that this container names.
+    fn own_marker(&self, name: &str, container: &Value) -> Option<Marker> {
+        let guard = self.machines[name].configuration.guard.as_ref()?;
+        (flag(container, "--owner") == Some(&guard.owner)).then_some(guard.marker)
+    }
+
+    /// Returns `true` if this Pod cannot arm the watchdog yet, because another one is armed.
+    pub(crate) fn waits_for_other_watchdog(&self, pod: &Object, name: &str) -> bool {
+        container(pod).is_some_and(|container| {
+            container["args"][1] == "arm"
+                && self.own_marker(name, container).is_none()
+                && self.machines[name].watchdog.is_some()
+        })
+    }
+
+    /// Simulates `node-agent configuration`. Returns its exit if it fails.
+    pub(crate) fn run_watchdog_container(&mut self, pod: &Object, name: &str) -> Option<Exit> {
+        let container = container(pod)?;
+        let failure = |message| Exit {
+            init_container: Some(WATCHDOG_CONTAINER),
+            ..Exit::new(1, message)
+        };
+        let marker = self.own_marker(name, container);
+        let machine = self.machine(name);
+        let configuration = &mut machine.configuration;
+        match (text(&container["args"][1]), marker) {
+            ("check", _) => {}
+            (_, Some(Marker::Restored)) => return Some(failure("FellBack; It has restored.")),
+            ("arm", _) => {
+                if marker.is_none() {
+                    configuration.guard = Some(Guard {
+                        owner: flag(container, "--owner")?.to_owned(),
+                        marker: Marker::Armed,
+                        saved: configuration.on_disk.clone(),
+                    });
+                }
+                let seconds = flag(container, "--seconds")?.parse().unwrap();
+                machine.watchdog = Some(Watchdog {
+                    subject: Subject::Configuration,
+                    armed_in: machine.boot,
+                    join_seconds: seconds,
+                    verify_seconds: seconds,
+                    watch: None,
+                });
+            }
+            (_, None) => return Some(failure("The change could not be confirmed.")),
+            (_, Some(_)) => {
+                configuration.guard.as_mut()?.marker = Marker::Confirmed;
+                machine
+                    .watchdog
+                    .take_if(|watchdog| watchdog.subject == Subject::Configuration);
+                self.pods.get_mut(pod.name())?.has_confirmed = true;
+            }
+        }
+        None
+    }
+
+    /// Gives the machine its saved configuration back, and ends its watchdog.
+    pub(crate) fn restore_configuration(&mut self, name: &str) {
+        self.log(format!("{name} restores its configuration"));
+        self.check_restore(name);
+        let machine = self.machine(name);
+        machine.watchdog = None;
+        let guard = machine.configuration.guard.as_mut().unwrap();
+        guard.marker = Marker::Restored;
+        machine.configuration.on_disk = guard.saved.clone();
+    }
+}
