@@ -10,10 +10,10 @@ use crate::nodeopupgrade::UpgradeDrainOptions;
 /// The subcommand of the node agent.
 const SUBCOMMAND: &str = "rollback";
 
-/// The next step after a rollback that has not helped. At each boot, Kairos copies some directories
-/// of the image to the persistent partition, and never deletes a file there.
-pub const CHECK_PERSISTENT_FILES: &str = "If the failed image is the cause, look for its files in \
-    persistent directories such as /etc/systemd, which no rollback restores (docs/rollback.md).";
+/// The next step after a rollback that has not helped. The previous image takes back only the files
+/// that Kairos has copied from the failed one.
+pub const CHECK_PERSISTENT_FILES: &str = "If the failed image is the cause, look for what its \
+    services have written, and for its files in /var. No rollback restores those (docs/rollback.md).";
 
 /// Which images a rollback undoes.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::agent::IMAGE_FILES_DIRECTORY;
 use crate::names::ANNOTATION_PENDING_VERIFICATION;
 
 /// The automatic fallback of a node whose new image was not verified.
@@ -58,9 +59,11 @@ impl NodeFallback {
             (FallbackPhase::Pending, None) => {
                 format!("If the node comes up with the new image, it falls back later. {keep}")
             }
-            (FallbackPhase::Completed, _) => {
-                "The node has fallen back to its previous image.".to_owned()
-            }
+            // No Pod has run that could count the files.
+            (FallbackPhase::Completed, _) => format!(
+                "The node has fallen back to its previous image. Any files that it has taken back \
+                 are in {IMAGE_FILES_DIRECTORY}/rejected."
+            ),
             (FallbackPhase::Cancelled, _) => "The node no longer falls back by itself.".to_owned(),
         }
     }

@@ -214,7 +214,7 @@ async fn rollback_that_has_not_helped_names_persistent_files() {
     world.reach("a", NodeStep::Verifying).await;
     add_unready_pod(&world, "ReplicaSet", "web-0", "a");
     wait_out_workload_timeout(&mut world).await;
-    assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "/etc/systemd");
+    assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "files in /var");
 }
 
 #[tokio::test(start_paused = true)]
