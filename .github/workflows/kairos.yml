@@ -40,6 +40,8 @@ jobs:
         - {test: vm_upgrade, firmware: uefi, kubernetes: k3s}
         - {test: vm_watchdog, firmware: bios, kubernetes: k3s}
         - {test: vm_rollback, firmware: bios, kubernetes: kubelet}
+        - {test: vm_files, firmware: bios, kubernetes: kubelet}
+        - {test: vm_configuration, firmware: bios, kubernetes: kubelet}
         - {test: vm_trusted_boot, firmware: uefi, kubernetes: kubelet}
     runs-on: ubuntu-24.04
     timeout-minutes: 180

@@ -34,8 +34,8 @@ use crate::world::has_finished;
 use crate::{chart, objects, progress, wait};
 use page::Workstation;
 pub use versions::{
-    BAD_SETTING, BREAKS_APPLICATION, DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST, NEXT, NODE,
-    PERSISTENT_FILE, STARTS_NO_POD, image,
+    BAD_DROP_IN, BAD_SETTING, BREAKS_APPLICATION, DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST,
+    NEXT, NODE, PERSISTENT_FILE, STARTS_NO_POD, image,
 };
 
 /// Timeout for one upgrade. Without hardware virtualization, it takes 20 minutes on a busy machine,
@@ -424,6 +424,15 @@ fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
             PERSISTENT_FILE,
             0o644,
             b"blacklist floppy\n",
+        )
+    })?;
+    put(BAD_DROP_IN, &|layer| {
+        let directory = "etc/systemd/system/kubelet.service.d";
+        let drop_in = b"[Service]\nExecStart=\nExecStart=/usr/bin/kubelet --no-such-flag\n";
+        layer.directory(directory, 0o755)?.file(
+            &format!("{directory}/10-flags.conf"),
+            0o644,
+            drop_in,
         )
     })?;
     let node_binary = match system.distribution().release() {

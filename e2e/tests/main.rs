@@ -50,6 +50,8 @@ mod nodes {
 }
 
 mod vm {
+    mod vm_configuration;
+    mod vm_files;
     mod vm_rollback;
     mod vm_trusted_boot;
     mod vm_upgrade;

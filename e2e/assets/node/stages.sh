@@ -32,6 +32,7 @@ run_cloud_config() {
 }
 
 start_watchdog() {
+    [ -z "${watchdog:-}" ] || kill "$watchdog" 2> /dev/null
     command=$(sed -n 's/^ExecStart=//p' /run/systemd/system/rollback-watchdog.service)
     # The real times are five minutes or more. They are shortened only where the node cannot
     # succeed, so that a slow machine makes nothing good fall back.
@@ -41,8 +42,10 @@ start_watchdog() {
         command=$(echo "$command" | sed 's/ watch [0-9]* / watch 4 /')
     fi
     $command >> /var/log/watchdog.log 2>&1 < /dev/null &
+    watchdog=$!
 }
 
+trap start_watchdog USR1
 mount_persistent_directory
 for config in /oem/95_*.yaml /usr/local/cloud-config/95_*.yaml; do
     [ ! -e "$config" ] || run_cloud_config "$config" >> /var/log/cloud-config.log 2>&1

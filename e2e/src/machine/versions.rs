@@ -19,7 +19,9 @@ pub const STARTS_NO_POD: &str = "v3.11.0";
 /// A version that has a kernel setting which an application rejects. It also adds
 /// [`PERSISTENT_FILE`].
 pub const BREAKS_APPLICATION: &str = "v3.12.0";
-/// The path and the content of the file with that setting.
+/// A version whose kubelet exits at once, because of a drop-in in a persistent directory.
+pub const BAD_DROP_IN: &str = "v3.6.1";
+/// The path and the content of the file with the setting of [`BREAKS_APPLICATION`].
 pub const BAD_SETTING: (&str, &str) = ("usr/lib/sysctl.d/99-memory.conf", "vm.swappiness = 99\n");
 /// A file in one of the directories that Kairos copies to the persistent partition.
 pub const PERSISTENT_FILE: &str = "etc/modprobe.d/of-bad-image.conf";

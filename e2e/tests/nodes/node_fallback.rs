@@ -1,18 +1,24 @@
 //! A worker whose kubelet reads its flags from a persistent directory. It comes back by itself from
-//! an image that has bad flags there (G12).
+//! an image that has bad flags there (G12), and from a NodeOp that writes them. It keeps good ones.
+//! In between, a user's own check rejects an image.
 
 use std::time::Duration;
 
+use api_types::nodeop::{NodeOp, NodePhase};
 use api_types::nodeopupgrade::NodeOpUpgrade;
 use e2e::cluster::Cluster;
 use e2e::images::{self, Upgrade};
 use e2e::nodes::{NodeSpec, RealNodes};
 use e2e::operator::Spec;
 use e2e::plugin::kairos_until_failed;
-use e2e::world::World;
+use e2e::wait;
+use e2e::world::{World, has_finished};
+use serde_json::json;
 
 const NODE: &str = "worker";
 const IMAGE: &str = "registry.example.com/kairos:bad-flags";
+const UNFIT_IMAGE: &str = "registry.example.com/kairos:fails-check";
+const CHECK: &str = include_str!("../../../deploy/examples/node-check.yaml");
 /// The node's file with further flags for its kubelet, as the persistent partition has it.
 const FLAGS: &str = "usr/local/.state/etc-systemd.bind/kubelet.flags";
 const BAD_FLAGS: &str = "--no-such-flag\n";
@@ -35,6 +41,63 @@ async fn node_comes_back_from_bad_kubelet_flags() {
         .unwrap();
     let world = World::<NodeOpUpgrade>::new(&cluster, "fallback").await;
     bad_image_undoes_itself(&world, &nodes).await;
+    own_check_rejects_image(&world, &nodes).await;
+    let world = World::<NodeOp>::new(&cluster, "configuration").await;
+    only_bad_setting_is_undone(&world, &nodes).await;
+}
+
+/// Runs the DaemonSet of docs/rollouts.md, with a check that one version fails.
+async fn own_check_rejects_image(world: &World<NodeOpUpgrade>, nodes: &RealNodes) {
+    let check = "! grep -q v3.7.0 /host/etc/kairos-release";
+    let manifest = CHECK.replace("test -e /host/dev/nvidia0", check);
+    world.cluster.apply_yaml(&manifest).await.unwrap();
+    let ready = [
+        "rollout",
+        "status",
+        "daemonset/node-check",
+        "--namespace=default",
+    ];
+    world.kubectl(&ready).await;
+    let image = images::kairos(nodes.busybox().unwrap(), &release("v3.7.0"), Upgrade::Works);
+    nodes.images().put(UNFIT_IMAGE, image.unwrap()).unwrap();
+    let edited = world.edit("kairos", json!({"workloadTimeoutSeconds": 30}));
+    edited.await.unwrap();
+
+    let args = ["upgrade", UNFIT_IMAGE, "--rollback-on-failure"];
+    let output = kairos_until_failed(&world.cluster, world.name(), TIMEOUT, &args).await;
+    for part in ["DaemonSet default/node-check", "was rolled back"] {
+        assert!(output.contains(part), "{part}");
+    }
+    world.kubectl(&ready).await;
+}
+
+/// The bad setting follows the good one at once, and has to undo only itself.
+async fn only_bad_setting_is_undone(world: &World<NodeOp>, nodes: &RealNodes) {
+    let set_flags = async |name: &str, flags: &str| {
+        let script = format!("printf -- '{flags}' > /host/etc/systemd/kubelet.flags");
+        let spec = json!({"command": ["sh", "-c", script], "drainOptions": {"enabled": true},
+            "rebootOnSuccess": true, "fallbackAfterSeconds": 300});
+        let node_op = json!({"metadata": {"name": name}, "spec": spec});
+        world.create::<NodeOp>(node_op).await;
+        wait::within(TIMEOUT, async || has_finished(&world.status(name).await)).await;
+        let mut status = world.status(name).await;
+        println!("{:?}", status.message);
+        status.node_statuses.remove(NODE).unwrap()
+    };
+    let good = "--max-pods=77\n";
+    let entry = set_flags("good", good).await;
+    assert_eq!(entry.phase, NodePhase::Completed, "{entry:#?}");
+    let entry = set_flags("bad", BAD_FLAGS).await;
+    assert_eq!(entry.cause(), Some("FellBack"), "{entry:#?}");
+
+    let kept = "usr/local/.kairos/configuration/rejected";
+    assert!(entry.message.unwrap().contains(kept));
+    let node = nodes.get(NODE).unwrap();
+    let rejected = node.written_file(&format!("{kept}/{FLAGS}"));
+    assert_eq!(rejected.as_deref(), Some(BAD_FLAGS));
+    assert_eq!(node.written_file(FLAGS).as_deref(), Some(good));
+    let capacity = world.node(NODE).await.status.unwrap().capacity.unwrap();
+    assert_eq!(capacity["pods"].0, "77");
 }
 
 async fn bad_image_undoes_itself(world: &World<NodeOpUpgrade>, nodes: &RealNodes) {

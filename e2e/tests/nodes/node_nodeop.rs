@@ -22,7 +22,10 @@ const NODES: [&str; 3] = ["control-1", "worker-1", "worker-2"];
 /// An example from `deploy`.
 const EXAMPLE: &str = include_str!("../../../deploy/examples/nodeop.yaml");
 /// The recipe that rolls out a cloud config.
-const CLOUD_CONFIG: &str = include_str!("../../../deploy/examples/cloud-config.yaml");
+const CLOUD_CONFIG: &str = include_str!("../../../deploy/examples/configuration/nodeop.yaml");
+/// Reports any list as `kairos-agent run-stage` reports an error. `vm_configuration` runs that.
+const PARSER: &str = r##"#!/bin/sh
+! grep -qF [ || echo "  line 2: cannot unmarshal !!seq into string""##;
 /// The smallest manifest for the Go operator.
 const MINIMAL: &str = include_str!("../data/compat/nodeop-minimal.yaml");
 
@@ -316,19 +319,28 @@ fn recipe_validates_and_writes_cloud_config_once() {
     CLUSTER.run(&[], async |world, nodes| {
         let node = NODES[2];
         let selector = json!({"matchLabels": {"kubernetes.io/hostname": node}});
-        let mkdir = json!({"nodeSelector": selector, "command": ["mkdir", "-p", "/host/oem"]});
-        operate(world, "oem", mkdir).await;
+        let agent = "/host/usr/bin/kairos-agent";
+        let script = format!("mkdir -p /host/oem; echo '{PARSER}' > {agent}; chmod +x {agent}");
+        operate(world, "oem", script_on(node, &script)).await;
 
         let mut spec = serde_saphyr::from_str::<Value>(CLOUD_CONFIG).unwrap()["spec"].take();
         spec["nodeSelector"] = selector;
         spec["rebootOnSuccess"] = json!(false);
+        spec["fallbackAfterSeconds"].take();
         spec["drainOptions"]["enabled"] = json!(false);
         let valid = "#cloud-config\nhostname: a\n";
+        let typo = "#cloud-config\nhostname: [a]\n";
         for (name, config, reason, written) in [
             ("invalid", "a", Some(NodeReason::PreflightFailed), None),
+            ("typo", typo, Some(NodeReason::PreflightFailed), None),
             ("valid", valid, None, Some(valid)),
+            ("untried", valid, None, Some(valid)),
             ("again", valid, Some(NodeReason::Skipped), Some(valid)),
         ] {
+            if name == "again" {
+                let reboot = script_on(node, "rm /host/run/cloud-config-untried");
+                operate(world, "as-after-reboot", reboot).await;
+            }
             let secret = json!({"metadata": {"name": name}, "stringData": {"config.yaml": config}});
             e2e::objects::create(&world.api::<Secret>(), secret).await;
             spec["volumes"][0]["secret"]["secretName"] = json!(name);

@@ -27,14 +27,15 @@ async fn machine_returns_to_good_image() {
     let mut fixture = Fixture::start("rollback").await.unwrap();
     rollback_restores_application(&mut fixture, INSTALLED).await;
     assert_eq!(fixture.booted().await.unwrap(), "v3.6.0 COS_PASSIVE");
-    let survives = format!("test -e /{PERSISTENT_FILE}");
-    fixture.machine.run(&survives).await.unwrap();
+    let is_gone = format!("test ! -e /{PERSISTENT_FILE}");
+    fixture.machine.run(&is_gone).await.unwrap();
     restart_and_retry_keep_good_image(&mut fixture).await;
     println!("{}", fixture.times);
 }
 
 /// Upgrades a machine that runs the version `running` to an image that breaks an application.
-pub(crate) async fn rollback_restores_application(fixture: &mut Fixture, running: &str) {
+/// Returns the node's message.
+pub(crate) async fn rollback_restores_application(fixture: &mut Fixture, running: &str) -> String {
     deploy_application(fixture).await;
     wait_for_application(fixture).await;
     let upgrade = Upgrade {
@@ -55,6 +56,7 @@ pub(crate) async fn rollback_restores_application(fixture: &mut Fixture, running
     );
     wait_for_application(fixture).await;
     fixture.kubectl("delete deployment search").await.unwrap();
+    message
 }
 
 async fn restart_and_retry_keep_good_image(fixture: &mut Fixture) {

@@ -33,6 +33,7 @@ const PAGES: &[&str] = &[
     "docs/auto-update.md",
     "docs/k0s.md",
     "docs/nodeop.md",
+    "docs/configuration.md",
     "docs/reference/nodeop.md",
     "docs/upgrade.md",
     "docs/reference/nodeopupgrade.md",
