@@ -192,7 +192,9 @@ pub(crate) fn announce_rollback(host: &HostRoot) {
 }
 
 /// Returns the systemd unit. It has no default dependencies, so that it also starts if a later
-/// stage hangs. At a shutdown, the script gets SIGTERM while its files are still mounted.
+/// stage hangs. It still waits for the state partition, which systemd has to mount again: without
+/// it, the script would find another system than that of the upgrade, and retire. At a shutdown,
+/// the script gets SIGTERM while its files are still mounted.
 fn unit(arguments: &str) -> String {
     format!(
         "[Unit]
@@ -201,7 +203,7 @@ DefaultDependencies=no
 IgnoreOnIsolate=yes
 Conflicts=shutdown.target
 Before=shutdown.target
-After=oem.mount usr-local.mount
+After=oem.mount usr-local.mount run-initramfs-cos\\x2dstate.mount
 [Service]
 KillMode=mixed
 Restart=on-failure
