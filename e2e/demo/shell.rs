@@ -10,6 +10,7 @@ use std::time::Instant;
 use anyhow::{Context as _, ensure};
 use e2e::assets::{self, Visibility};
 use e2e::cluster::Cluster;
+use e2e::command::RunAsync as _;
 use e2e::{chart, operator};
 use k8s_openapi::jiff::Timestamp;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -55,10 +56,8 @@ impl Shell {
 
     /// Runs a command without showing it. If it fails, the error has its messages.
     pub(crate) async fn run_quietly(&self, command: &str) -> anyhow::Result<()> {
-        let output = self.output(command).await?;
-        let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{command} failed: {errors}");
-        Ok(())
+        let result = self.command(command).run().await;
+        result.map(drop).with_context(|| command.to_owned())
     }
 
     /// Shows a command and its output. Fails if the command fails.

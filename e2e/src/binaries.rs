@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, bail};
 use tempfile::{NamedTempFile, TempPath};
+
+use crate::assets::Run as _;
 
 /// Environment variable with the directory of the binaries.
 const DIRECTORY_VARIABLE: &str = "KAIROS_E2E_BIN_DIR";
@@ -26,13 +28,12 @@ pub fn binary(name: &str) -> anyhow::Result<PathBuf> {
 /// file, which every node would hash and unpack.
 pub fn stripped(name: &str) -> anyhow::Result<TempPath> {
     let copy = NamedTempFile::new()?.into_temp_path();
-    let status = Command::new("strip")
+    Command::new("strip")
         .arg(binary(name)?)
         .arg("-o")
         .arg(&copy)
-        .status()
-        .context("failed to start strip: install binutils")?;
-    ensure!(status.success(), "failed to strip {name}");
+        .run()
+        .with_context(|| format!("failed to strip {name}, which needs binutils"))?;
     Ok(copy)
 }
 

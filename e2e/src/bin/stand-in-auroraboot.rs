@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, bail, ensure};
+use assets::Run as _;
 use tool_flags::{Checked, check};
 
 /// The name that AuroraBoot derives for files from the release file of the image.
@@ -61,17 +62,7 @@ fn run<S: AsRef<OsStr>>(
     command: &str,
     arguments: impl IntoIterator<Item = S>,
 ) -> anyhow::Result<()> {
-    let output = Command::new(command)
-        .args(arguments)
-        .output()
-        .with_context(|| format!("failed to start {command}"))?;
-    ensure!(
-        output.status.success(),
-        "{command} exited with {}: {}",
-        output.status,
-        String::from_utf8_lossy(&output.stderr).trim()
-    );
-    Ok(())
+    Command::new(command).args(arguments).run().map(drop)
 }
 
 /// Treats the result of a command as the real binary does: logs its error after `label` only at the

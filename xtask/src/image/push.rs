@@ -1,9 +1,10 @@
 //! Pushes image archives with skopeo and charts with helm, which handle registry logins, CAs and
 //! proxies.
 
-use std::{path::Path, process::Command};
+use std::{io, path::Path, process::Command};
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
+use assets::Run as _;
 use oci_image::{Compression, Image, ImageConfig, archive, digest};
 
 use crate::workspace::Workspace;
@@ -96,15 +97,14 @@ impl Connection {
 }
 
 fn run(mut command: Command, reference: &str, login: &str) -> anyhow::Result<()> {
-    let status = command
-        .status()
-        .with_context(|| format!("failed to start {}", command.get_program().display()))?;
+    // The command shows its own progress, and the cause of a failure.
+    let pushed = command.stdout(io::stdout()).stderr(io::stderr()).run();
     let host = reference.split('/').next().unwrap_or(reference);
-    ensure!(
-        status.success(),
-        "failed to push to {reference}; if the registry requires a login, run `{login} {host}`"
-    );
-    Ok(())
+    pushed.map(drop).ok().with_context(|| {
+        format!(
+            "failed to push to {reference}; if the registry requires a login, run `{login} {host}`"
+        )
+    })
 }
 
 #[cfg(test)]
