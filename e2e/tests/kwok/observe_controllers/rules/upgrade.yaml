@@ -1,4 +1,4 @@
-# Each alert fires, stays and resolves, and related series raise none. Run `cargo xtask test --observe`.
+# Each alert fires, stays and resolves, and related series raise none. `../rules.rs` runs these tests.
 rule_files: [../../../../../charts/kairos-operator/alerts/upgrade.yaml]
 evaluation_interval: 1m
 tests:
