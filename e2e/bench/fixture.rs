@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use api_types::names::LABEL_REBOOT;
 use api_types::nodeop::{NodeOp, NodeOpStatus};
 use e2e::cluster::{Cluster, ControlPlane, simulated_node};
-use e2e::operator::{self, Controller};
+use e2e::operator::{self, Spec};
 use e2e::supervisor::ProcessHandle;
 use e2e::wait;
 use futures::StreamExt as _;
@@ -169,10 +169,8 @@ impl Fixture {
     }
 
     pub(crate) async fn start_controller(&self) -> anyhow::Result<ProcessHandle> {
-        let controller = Controller::new(&self.cluster, CONTROLLER, None)
-            .await?
-            .argument("--agent-image=agent")
-            .start(&self.cluster)?;
+        let spec = Spec::new(CONTROLLER).arguments(["--agent-image=agent"]);
+        let controller = spec.start(&self.cluster).await?;
         sleep(self.settle).await;
         Ok(controller)
     }

@@ -89,18 +89,22 @@ const ALL_CONTROLLERS: [&str; 2] = [
     include_str!("no-token.yaml"),
 ];
 
-/// A controller and its arguments.
-#[derive(Clone, Debug)]
+/// A controller and its settings.
+#[derive(Clone, Debug, Default)]
 pub struct Spec {
     name: &'static str,
+    identity: Option<&'static str>,
     arguments: Vec<String>,
+    environment: Vec<(&'static str, String)>,
 }
 
 impl Spec {
     /// The controller of this name, without arguments.
     pub fn new(name: &'static str) -> Self {
-        let arguments = Vec::new();
-        Self { name, arguments }
+        Self {
+            name,
+            ..Self::default()
+        }
     }
 
     /// The nodeop-controller with [`AGENT_IMAGE`].
@@ -124,6 +128,62 @@ impl Spec {
     pub fn arguments(mut self, arguments: impl IntoIterator<Item: Into<String>>) -> Self {
         self.arguments.extend(arguments.into_iter().map(Into::into));
         self
+    }
+
+    /// Sets another Lease identity and with it another log file, to run several processes of one
+    /// controller.
+    #[must_use]
+    pub fn identity(mut self, identity: &'static str) -> Self {
+        self.identity = Some(identity);
+        self
+    }
+
+    /// Offsets the controller's clock by the value in `file`, such as `+60s`, which is reread
+    /// whenever the controller reads the time. Blocks while it downloads a library the first time.
+    pub fn clock_from(mut self, file: &Path) -> anyhow::Result<Self> {
+        let settings = [
+            ("LD_PRELOAD", assets::faketime()?.display().to_string()),
+            // Timers use the monotonic clock, which cannot be set.
+            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
+            ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
+            ("FAKETIME_NO_CACHE", "1".to_owned()),
+        ];
+        self.environment.extend(settings);
+        Ok(self)
+    }
+
+    /// Starts a process on a cluster where the controller is installed. It stops with the cluster.
+    /// A process with the same identity takes over its predecessor's Lease immediately.
+    pub async fn start(&self, cluster: &Cluster) -> anyhow::Result<ProcessHandle> {
+        cluster.spawn(self.process(cluster, &cluster.url()).await?)
+    }
+
+    /// Returns the process for [`Cluster::spawn`], which reaches the API server through `url`.
+    pub async fn process(&self, cluster: &Cluster, url: &str) -> anyhow::Result<Process> {
+        let name = self.name;
+        let kubeconfig = cluster
+            .service_account_kubeconfig_via(url, NAMESPACE, name)
+            .await?;
+        let mut argv = vec![
+            binary(name)?.display().to_string(),
+            format!("--kubeconfig={}", kubeconfig.display()),
+            format!("--lease-namespace={NAMESPACE}"),
+            format!("--identity={}", self.identity.unwrap_or("test")),
+            "--admin-address=127.0.0.1:0".to_owned(),
+        ];
+        argv.extend(self.arguments.iter().cloned());
+        let log = match self.identity {
+            Some(identity) => format!("{name}-{identity}.log"),
+            None => format!("{name}.log"),
+        };
+        // Tests read the log, whatever the developer has set.
+        let mut process = Process::new(name, argv, cluster.directory().join(log))
+            .env("LOG_LEVEL", "info")
+            .env("LOG_FORMAT", "text");
+        for (name, value) in &self.environment {
+            process = process.env(*name, value.clone());
+        }
+        Ok(process)
     }
 }
 
@@ -163,9 +223,7 @@ pub async fn start(cluster: &Cluster, specs: Vec<Spec>) -> anyhow::Result<Vec<Pr
     install(cluster, &names).await?;
     let mut processes = Vec::new();
     for spec in specs {
-        let mut controller = Controller::new(cluster, spec.name, None).await?;
-        controller.arguments = spec.arguments;
-        processes.push(controller.start(cluster)?);
+        processes.push(spec.start(cluster).await?);
     }
     Ok(processes)
 }
@@ -190,98 +248,6 @@ pub async fn install(cluster: &Cluster, names: &[&str]) -> anyhow::Result<()> {
 /// Returns a controller's user name. Without a name, returns the prefix common to all controllers.
 pub fn user(controller: &str) -> String {
     format!("system:serviceaccount:{NAMESPACE}:{controller}")
-}
-
-/// A controller for a test that stops it, repeats it, or changes its clock or its connection.
-#[derive(Clone, Debug)]
-pub struct Controller {
-    name: &'static str,
-    kubeconfig: PathBuf,
-    log: PathBuf,
-    identity: String,
-    arguments: Vec<String>,
-    environment: Vec<(&'static str, String)>,
-}
-
-impl Controller {
-    /// Prepares the controller of this name. It reaches the API server through the URL `server` if
-    /// one is given.
-    pub async fn new(
-        cluster: &Cluster,
-        name: &'static str,
-        server: Option<&str>,
-    ) -> anyhow::Result<Self> {
-        let url = server.map_or_else(|| cluster.url(), str::to_owned);
-        let kubeconfig = cluster
-            .service_account_kubeconfig_via(&url, NAMESPACE, name)
-            .await?;
-        let log = cluster.directory().join(format!("{name}.log"));
-        // Tests read the log, whatever the developer has set.
-        let logging = [("LOG_LEVEL", "info"), ("LOG_FORMAT", "text")];
-        Ok(Self {
-            name,
-            kubeconfig,
-            log,
-            identity: "test".to_owned(),
-            arguments: Vec::new(),
-            environment: logging.map(|(name, value)| (name, value.to_owned())).into(),
-        })
-    }
-
-    /// Adds an argument.
-    #[must_use]
-    pub fn argument(mut self, argument: &str) -> Self {
-        self.arguments.push(argument.to_owned());
-        self
-    }
-
-    /// Sets another Lease identity and with it another log file, to run several processes of one
-    /// controller.
-    #[must_use]
-    pub fn identity(mut self, identity: &str) -> Self {
-        identity.clone_into(&mut self.identity);
-        self.log
-            .set_file_name(format!("{}-{identity}.log", self.name));
-        self
-    }
-
-    /// Offsets the controller's clock by the value in `file`, such as `+60s`, which is reread
-    /// whenever the controller reads the time. Blocks while it downloads a library the first time.
-    pub fn clock_from(mut self, file: &Path) -> anyhow::Result<Self> {
-        let settings = [
-            ("LD_PRELOAD", assets::faketime()?.display().to_string()),
-            // Timers use the monotonic clock, which cannot be set.
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
-            ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
-            ("FAKETIME_NO_CACHE", "1".to_owned()),
-        ];
-        self.environment.extend(settings);
-        Ok(self)
-    }
-
-    /// Starts the controller, which stops with the cluster. A process with the same identity takes
-    /// over its predecessor's Lease immediately.
-    pub fn start(&self, cluster: &Cluster) -> anyhow::Result<ProcessHandle> {
-        let path = binary(self.name)?;
-        let mut argv = vec![
-            path.display().to_string(),
-            format!("--kubeconfig={}", self.kubeconfig.display()),
-            format!("--lease-namespace={NAMESPACE}"),
-            format!("--identity={}", self.identity),
-            "--admin-address=127.0.0.1:0".to_owned(),
-        ];
-        argv.extend(self.arguments.iter().cloned());
-        let mut process = Process::new(self.name, argv, &self.log);
-        for (name, value) in &self.environment {
-            process = process.env(*name, value.clone());
-        }
-        cluster.spawn(process)
-    }
-
-    /// Returns the path of the controller's log.
-    pub fn log(&self) -> &Path {
-        &self.log
-    }
 }
 
 /// Serves an image of the node agent to `nodes` and returns its name, for manifests and the

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use e2e::cluster::Cluster;
 use e2e::images::binary_with_libraries;
 use e2e::nodes::{BootState, NodeSpec, RealNodes};
-use e2e::operator::{self, Controller, DETECT_NAMESPACE};
+use e2e::operator::{self, DETECT_NAMESPACE, Spec};
 use e2e::{objects, wait};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::ListParams;
@@ -109,9 +109,6 @@ async fn labels_real_nodes_and_follows_reboots() {
     let detect = operator::binary("node-labeller-detect").unwrap();
     let image = binary_with_libraries("/node-labeller-detect", &detect).unwrap();
     nodes.images().put(IMAGE, image).unwrap();
-    operator::install(&cluster, &["node-labeller"])
-        .await
-        .unwrap();
     let fixture = Fixture {
         client: cluster.client().unwrap(),
     };
@@ -121,13 +118,11 @@ async fn labels_real_nodes_and_follows_reboots() {
         {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"},
     ]}});
     objects::patch(&Api::<Node>::all(fixture.client.clone()), "kairos", hostile).await;
-    let controller = Controller::new(&cluster, "node-labeller", None)
-        .await
-        .unwrap()
-        .argument(&format!("--detect-image={IMAGE}"))
+    let labeller = Spec::new("node-labeller")
+        .arguments([format!("--detect-image={IMAGE}")])
         // The test waits for two renewals, which come every 3/8 of this time.
-        .argument("--lease-duration-seconds=48");
-    let running = controller.start(&cluster).unwrap();
+        .arguments(["--lease-duration-seconds=48"]);
+    let running = &operator::start(&cluster, vec![labeller]).await.unwrap()[0];
 
     labels_kairos_nodes(&fixture).await;
     leaves_other_nodes_unlabeled(&fixture).await;

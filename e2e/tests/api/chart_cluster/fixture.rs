@@ -9,7 +9,7 @@ use api_types::nodeop::{NodeOp, NodeReason};
 use e2e::assets::{self, Tool};
 use e2e::chart;
 use e2e::cluster::{Cluster, ControlPlane, TempNamespace};
-use e2e::operator::{Controller, NAMESPACE};
+use e2e::operator::{NAMESPACE, Spec};
 use e2e::supervisor::ProcessHandle;
 use e2e::wait::{self, eventually};
 use e2e::world::is_cordoned;
@@ -191,19 +191,16 @@ impl Fixture {
 
     /// Starts a controller as a process with the RBAC permissions of its ServiceAccount.
     pub(crate) async fn start(&self, name: &'static str, arguments: &[&str]) -> ProcessHandle {
-        let mut controller = Controller::new(self.cluster, name, None).await.unwrap();
+        let mut spec = Spec::new(name).arguments(arguments.iter().copied());
         // The controller can look up its own image only when it runs in a Pod, so a process needs
         // the flag.
         let has_agent = arguments
             .iter()
             .any(|argument| argument.contains("agent-image"));
         if name == "nodeop-controller" && !has_agent {
-            controller = controller.argument("--agent-image=agent");
+            spec = spec.arguments(["--agent-image=agent"]);
         }
-        for argument in arguments {
-            controller = controller.argument(argument);
-        }
-        controller.start(self.cluster).unwrap()
+        spec.start(self.cluster).await.unwrap()
     }
 
     /// Creates a NodeOp, and waits until a PDB blocks its drain. The PDB would allow an eviction if

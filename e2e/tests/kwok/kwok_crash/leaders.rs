@@ -1,11 +1,9 @@
 //! Freezes a busy leader for longer than its Lease duration, and resumes it while another leader is
 //! active.
 
-use std::sync::Arc;
-
 use api_types::nodeop::{NodeOp, NodePhase, Phase};
 use e2e::cluster::{Cluster, ControlPlane};
-use e2e::operator::{self, AGENT_IMAGE, Controller};
+use e2e::operator::{self, Spec};
 use e2e::supervisor::Signal;
 use e2e::wait::eventually;
 use e2e::world::World;
@@ -29,32 +27,23 @@ async fn wait_until_leader(client: &Client, who: &str) {
 /// The leader is paused, and continues after another process has become the leader.
 #[tokio::test]
 async fn resumed_old_leader_does_nothing_twice() {
-    let cluster = Cluster::builder()
+    let replica = |identity, duration: u32| {
+        let duration = format!("--lease-duration-seconds={duration}");
+        Spec::nodeop().identity(identity).arguments([duration])
+    };
+    let (cluster, controllers) = Cluster::builder()
         .control_plane(ControlPlane::Full)
         .simulated_nodes(0)
         .stages(STAGES)
         .controller_manager_argument("--node-monitor-grace-period=30m")
+        .controllers([replica("first", 15)])
         .start()
-        .await
-        .map(Arc::new)
-        .unwrap();
-    operator::install(&cluster, &["nodeop-controller"])
         .await
         .unwrap();
     let world = World::<NodeOp>::new(&cluster, "leaders").await;
-    let start = async |identity: &str, duration: u32| {
-        Controller::new(&cluster, CONTROLLER, None)
-            .await
-            .unwrap()
-            .identity(identity)
-            .argument(&format!("--agent-image={AGENT_IMAGE}"))
-            .argument(&format!("--lease-duration-seconds={duration}"))
-            .start(&cluster)
-            .unwrap()
-    };
-    let frozen = start("first", 15).await;
+    let frozen = &controllers[0];
     wait_until_leader(&world.client, "first").await;
-    let _next = start("next", 120).await;
+    let _next = replica("next", 120).start(&cluster).await.unwrap();
 
     let nodes = world.nodes(NODES, &[]).await;
     let spec = "command: [run]\nimage: slow\ncordon: true\nconcurrency: 2\n\

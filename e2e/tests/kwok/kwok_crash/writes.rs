@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use e2e::cluster::{Cluster, ControlPlane};
-use e2e::operator::{self, Controller};
+use e2e::operator::{self, Spec};
 use e2e::proxy::Proxy;
-use e2e::supervisor::ProcessHandle;
+use e2e::supervisor::{Process, ProcessHandle};
 use e2e::tasks::{CONTROLLERS, STAGES, Tasks, chosen_node};
 use http::Method;
 
@@ -23,7 +23,7 @@ type Target = Option<(usize, ProcessHandle)>;
 
 /// A controller behind a proxy that kills it.
 struct Victim {
-    controller: Controller,
+    controller: Process,
     target: Arc<Mutex<Target>>,
     _proxy: Proxy,
 }
@@ -37,9 +37,9 @@ impl Victim {
         })
         .await
         .unwrap();
-        let controller = Controller::new(cluster, name, Some(&proxy.url())).await;
+        let spec = Spec::new(name).arguments([argument]);
         Self {
-            controller: controller.unwrap().argument(argument),
+            controller: spec.process(cluster, &proxy.url()).await.unwrap(),
             target,
             _proxy: proxy,
         }
@@ -47,7 +47,7 @@ impl Victim {
 
     /// Starts the controller, which is killed after this many writes.
     fn start(&self, cluster: &Cluster, writes: usize) -> ProcessHandle {
-        let process = self.controller.start(cluster).unwrap();
+        let process = cluster.spawn(self.controller.clone()).unwrap();
         *self.target.lock().unwrap() = Some((writes, process.clone()));
         process
     }
@@ -83,7 +83,7 @@ async fn restart(cluster: &Cluster, victims: &[Victim], running: &mut [ProcessHa
     loop {
         for (victim, process) in victims.iter().zip(&mut *running) {
             if process.exit().is_some() {
-                *process = victim.controller.start(cluster).unwrap();
+                *process = cluster.spawn(victim.controller.clone()).unwrap();
             }
         }
         tokio::time::sleep(Duration::from_millis(100)).await;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use e2e::cluster::{Cluster, SIMULATED_ANNOTATION};
 use e2e::objects;
-use e2e::operator::{self, Controller, DETECT_NAMESPACE};
+use e2e::operator::{self, DETECT_NAMESPACE, Spec};
 use e2e::wait::{self, eventually};
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::{Node, Pod, ServiceAccount};
@@ -52,13 +52,15 @@ async fn until_labeled(nodes: &Api<Node>, pods: &Api<Pod>, wanted: usize, max_po
 /// The nodes join at once, only a few Pods may run at a time, and the labeller is killed midway.
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_nodes_are_labeled_once_each() {
-    let cluster = Cluster::builder()
+    let labeller = Spec::new("node-labeller").arguments([
+        "--detect-image=simulated",
+        "--node-selector=!example.com/keep-off",
+    ]);
+    let (cluster, running) = Cluster::builder()
         .simulated_nodes(0)
         .stages(include_str!("stages.yaml"))
+        .controllers([labeller.clone()])
         .start()
-        .await
-        .unwrap();
-    operator::install(&cluster, &["node-labeller"])
         .await
         .unwrap();
     let client = cluster.client().unwrap();
@@ -67,13 +69,7 @@ async fn joining_nodes_are_labeled_once_each() {
     // There is no controller manager, which would create this account.
     let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), DETECT_NAMESPACE);
     objects::create(&accounts, json!({"metadata": {"name": "default"}})).await;
-    let controller = Controller::new(&cluster, "node-labeller", None)
-        .await
-        .unwrap()
-        .argument("--detect-image=simulated")
-        .argument("--node-selector=!example.com/keep-off");
 
-    let running = controller.start(&cluster).unwrap();
     join(&nodes, "kept-off".into(), &[("example.com/keep-off", "")]).await;
     // The kwok stages treat nodes whose names start with `plain-` as non-Kairos nodes.
     for name in ["old", "plain-old"] {
@@ -85,9 +81,9 @@ async fn joining_nodes_are_labeled_once_each() {
         .collect::<Vec<()>>()
         .await;
     until_labeled(&nodes, &pods, NODES / 4, PODS_IN_FLIGHT).await;
-    running.kill().unwrap();
-    running.wait().await.unwrap();
-    let _again = controller.start(&cluster).unwrap();
+    running[0].kill().unwrap();
+    running[0].wait().await.unwrap();
+    let _again = labeller.start(&cluster).await.unwrap();
     // The killed process's Pods finish alongside the new ones.
     until_labeled(&nodes, &pods, NODES, 2 * PODS_IN_FLIGHT).await;
 

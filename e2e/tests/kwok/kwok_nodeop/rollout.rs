@@ -2,15 +2,13 @@
 //! test advances the controller's clock, and a cheaper command replaces the upgrade.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 use std::time::Duration;
 use std::vec::IntoIter;
 
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodeStep};
 use e2e::cluster::{Cluster, ControlPlane, simulated_node};
-use e2e::operator::{self, AGENT_IMAGE, Controller};
-use e2e::supervisor::ProcessHandle;
+use e2e::operator::Spec;
 use e2e::wait;
 use e2e::world::{World, has_finished, is_cordoned};
 use k8s_openapi::api::core::v1::Node;
@@ -18,6 +16,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use serde_json::{Value, json};
+use tempfile::{NamedTempFile, TempPath};
 
 use super::STAGES;
 
@@ -99,44 +98,32 @@ struct Rollout {
     tables: IntoIter<&'static str>,
     /// Messages of the operation on the page that were not seen yet.
     messages: IntoIter<&'static str>,
-    clock: PathBuf,
+    clock: TempPath,
     /// Number of seconds that the clock of the controller is ahead.
     ahead: i64,
-    _controller: ProcessHandle,
     world: World<NodeOp>,
 }
 
 impl Rollout {
     /// Starts the cluster of the page, and creates the operation.
     async fn start() -> Self {
-        let cluster = Cluster::builder()
+        // At 13:00 UTC of the next day, the window in Berlin is closed for some hours.
+        let day = 24 * HOUR;
+        let ahead = day - Timestamp::now().as_second() % day + 13 * HOUR;
+        let clock = NamedTempFile::new().unwrap().into_temp_path();
+        set_clock(&clock, ahead);
+        let (cluster, _) = Cluster::builder()
             .control_plane(ControlPlane::Full)
             .simulated_nodes_with(100, node)
             .stages(format!("{STAGES}---\n{FAILURES}"))
             .controller_manager_argument("--node-monitor-grace-period=30m")
+            .controllers([Spec::nodeop().clock_from(&clock).unwrap()])
             .start()
-            .await
-            .unwrap();
-        operator::install(&cluster, &["nodeop-controller"])
             .await
             .unwrap();
         let manifest = manifest_with("maxFailures: 5%");
         let rbac = manifest_with("kind: ClusterRole\n");
         cluster.apply_yaml(rbac).await.unwrap();
-
-        // At 13:00 UTC of the next day, the window in Berlin is closed for some hours.
-        let day = 24 * HOUR;
-        let ahead = day - Timestamp::now().as_second() % day + 13 * HOUR;
-        let clock = cluster.directory().join("clock");
-        set_clock(&clock, ahead);
-        let controller = Controller::new(&cluster, "nodeop-controller", None)
-            .await
-            .unwrap()
-            .argument(&format!("--agent-image={AGENT_IMAGE}"))
-            .clock_from(&clock)
-            .unwrap()
-            .start(&cluster)
-            .unwrap();
 
         let rollout = Self {
             tables: blocks("console\n$ kubectl get nodeops\n").into_iter(),
@@ -146,8 +133,7 @@ impl Rollout {
             .into_iter(),
             clock,
             ahead,
-            _controller: controller,
-            world: World::new(&Arc::new(cluster), "rollout").await,
+            world: World::new(&cluster, "rollout").await,
         };
         rollout.set_storage("HEALTH_OK").await;
         let mut upgrade: Value = serde_saphyr::from_str(manifest).unwrap();

@@ -1,7 +1,7 @@
 //! A cluster with one simulated node, a namespace for operations and a namespace for a tenant.
 
 use e2e::cluster::{Builder, Cluster, ControlPlane, TempNamespace};
-use e2e::operator::{self, Controller};
+use e2e::operator::{self, Spec};
 use e2e::supervisor::ProcessHandle;
 use e2e::tasks::{self, CHOSEN, CONTROLLERS, STAGES, chosen_node};
 use e2e::wait::eventually;
@@ -49,8 +49,8 @@ impl Fixture {
             .into_iter()
             .find(|(known, _)| *known == name)
             .unwrap();
-        let controller = Controller::new(&self.cluster, name, None).await.unwrap();
-        controller.argument(argument).start(&self.cluster).unwrap()
+        let spec = Spec::new(name).arguments([argument]);
+        spec.start(&self.cluster).await.unwrap()
     }
 
     /// Creates an object in the collection with this path. Does not parse the response, because our

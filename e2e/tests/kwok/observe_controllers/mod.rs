@@ -25,7 +25,7 @@ use world::{Running, World};
 async fn metrics_dashboards_and_logs_describe_upgrades() {
     let mut world = World::start().await;
     for controller in &world.controllers {
-        listed::check_at_the_start(controller.name, &controller.metrics().await);
+        listed::check_at_the_start(&controller.name, &controller.metrics().await);
     }
     let prometheus = Prometheus::scraping(&world).await;
 
@@ -36,7 +36,7 @@ async fn metrics_dashboards_and_logs_describe_upgrades() {
     prometheus.rules_are_healthy().await;
     for controller in &world.controllers {
         let text = controller.metrics().await;
-        listed::check_bounds(controller.name, &text);
+        listed::check_bounds(&controller.name, &text);
         rules::check_metrics(&text);
         check_log(controller);
     }
@@ -88,7 +88,7 @@ fn check_log(controller: &Running) {
         Value::Object(fields)
     };
     let lines: Vec<Value> = controller.log().lines().map(parse).collect();
-    let (kind, name, node) = match controller.name {
+    let (kind, name, node) = match &*controller.name {
         "nodeop-controller" => ("NodeOp", "broken", Some("worker-1")),
         "upgrade-controller" => ("NodeOpUpgrade", "failed", Some("worker-2")),
         "artifact-controller" => ("OSArtifact", "image", None),

@@ -89,7 +89,7 @@ impl Prometheus {
                 .controllers
                 .iter()
                 .map(|controller| {
-                    let name = controller.name;
+                    let name = &controller.name;
                     let labels = json!({"namespace": "kairos-operator", "pod": name});
                     job(name, &controller.address, labels)
                 })

@@ -1,7 +1,6 @@
 //! All four controllers on a cluster with simulated nodes, and work for each controller.
 
 use std::ops::Deref;
-use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::names::{LABEL_REBOOT, VALUE_TRUE};
@@ -10,7 +9,7 @@ use api_types::nodeopupgrade::NodeOpUpgrade;
 use api_types::osartifact::OSArtifact;
 use e2e::cluster::{Cluster, ControlPlane, SIMULATED_ANNOTATION};
 use e2e::objects;
-use e2e::operator::{self, AGENT_IMAGE, Controller};
+use e2e::operator::Spec;
 use e2e::supervisor::ProcessHandle;
 use e2e::wait::{self, eventually};
 use e2e::world::Namespaced;
@@ -40,30 +39,21 @@ impl Deref for World {
 
 /// A running controller.
 pub(crate) struct Running {
-    pub(crate) name: &'static str,
+    pub(crate) name: String,
     /// Address of the admin server.
     pub(crate) address: String,
-    controller: Controller,
+    spec: Spec,
     process: ProcessHandle,
 }
 
 impl Running {
-    /// Starts a process, and waits until it is ready. `leading` is the expected value of its gauge.
-    async fn start(
-        cluster: &Cluster,
-        name: &'static str,
-        controller: Controller,
-        leading: u8,
-    ) -> Self {
-        let log = || std::fs::read_to_string(controller.log()).unwrap_or_default();
-        let earlier = log();
-        let process = controller.start(cluster).unwrap();
+    /// Waits until a process is ready. `earlier` is what other processes have written to its log,
+    /// and `leading` is the expected value of its gauge.
+    async fn new(spec: Spec, process: ProcessHandle, earlier: &str, leading: u8) -> Self {
+        let name = process.name().to_owned();
         let address = eventually("the controller logs its admin address", async || {
-            let log = log();
-            let (first, _) = log
-                .strip_prefix(&earlier)
-                .unwrap_or(&log)
-                .split_once('\n')?;
+            let log = std::fs::read_to_string(process.log()).unwrap_or_default();
+            let (first, _) = log.strip_prefix(earlier).unwrap_or(&log).split_once('\n')?;
             let first: Value = serde_json::from_str(first).unwrap();
             first["admin_address"].as_str().map(str::to_owned)
         })
@@ -78,21 +68,25 @@ impl Running {
         Self {
             name,
             address,
-            controller,
+            spec,
             process,
         }
     }
 
     /// Starts a second replica.
     pub(crate) async fn standby(&self, cluster: &Cluster) -> Self {
-        let controller = self.controller.clone().identity("standby");
-        Self::start(cluster, self.name, controller, 0).await
+        let spec = self.spec.clone().identity("standby");
+        let process = spec.start(cluster).await.unwrap();
+        Self::new(spec, process, "", 0).await
     }
 
     /// Kills the process, and starts one that takes over its Lease.
     pub(crate) async fn restart(&self, cluster: &Cluster) -> Self {
         self.process.kill().unwrap();
-        Self::start(cluster, self.name, self.controller.clone(), 1).await
+        self.process.wait().await.unwrap();
+        let earlier = self.log();
+        let process = self.spec.start(cluster).await.unwrap();
+        Self::new(self.spec.clone(), process, &earlier, 1).await
     }
 
     /// Returns the log.
@@ -108,31 +102,28 @@ impl Running {
 
 impl World {
     pub(crate) async fn start() -> Self {
-        let cluster = Cluster::builder()
+        let specs = [
+            Spec::nodeop(),
+            Spec::new("upgrade-controller"),
+            Spec::new("artifact-controller").arguments(["--worker-image=worker"]),
+            Spec::new("node-labeller").arguments(["--detect-image=detect"]),
+        ]
+        .map(|spec| spec.arguments(["--log-format=json"]));
+        let (cluster, processes) = Cluster::builder()
             .control_plane(ControlPlane::Full)
             .simulated_nodes(0)
             .stages(include_str!("stages.yaml"))
+            .controllers(specs.clone())
             .start()
             .await
             .unwrap();
-        operator::install(&cluster, &operator::CONTROLLERS)
-            .await
-            .unwrap();
-        let agent = format!("--agent-image={AGENT_IMAGE}");
         let mut controllers = Vec::new();
-        for (name, argument) in [
-            ("nodeop-controller", &*agent),
-            ("upgrade-controller", "--log-level=info"),
-            ("artifact-controller", "--worker-image=worker"),
-            ("node-labeller", "--detect-image=detect"),
-        ] {
-            let controller = Controller::new(&cluster, name, None).await.unwrap();
-            let controller = controller.argument(argument).argument("--log-format=json");
-            controllers.push(Running::start(&cluster, name, controller, 1).await);
+        for (spec, process) in specs.into_iter().zip(processes) {
+            controllers.push(Running::new(spec, process, "", 1).await);
         }
         Self {
             controllers,
-            base: e2e::world::World::new(&Arc::new(cluster), "observe").await,
+            base: e2e::world::World::new(&cluster, "observe").await,
         }
     }
 
