@@ -77,6 +77,7 @@ fn unconfirmed_change_is_restored() {
             assert!(message.starts_with("FellBack; "), "{message}");
             assert!(message.contains(problem) && message.contains("/journal"));
         }
+        machine.write("api", "0 joined\n");
         assert_eq!(machine.step("arm", "default/next@2"), Ok(()));
     }
 }
