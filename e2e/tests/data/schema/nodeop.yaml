@@ -21,6 +21,7 @@
       deleteEmptyDirData: true
       timeoutSeconds: 0
     rebootOnSuccess: true
+    fallbackAfterSeconds: 300
     backoffLimit: 0
     concurrency: 25%
     stopOnFailure: true
@@ -179,6 +180,12 @@
 - case: no time for a reboot
   spec: {command: ["true"], rebootTimeoutSeconds: 0}
   rejected: spec.rebootTimeoutSeconds in body should be greater than or equal to 1
+- case: a fallback without a reboot
+  spec: {command: ["true"], fallbackAfterSeconds: 600}
+  rejected: set rebootOnSuccess to true, or remove fallbackAfterSeconds
+- case: a fallback before a node can have joined
+  spec: {command: ["true"], rebootOnSuccess: true, fallbackAfterSeconds: 299}
+  rejected: spec.fallbackAfterSeconds in body should be greater than or equal to 300
 - case: a negative time for a node to be Ready
   spec: {command: ["true"], nodeReadyTimeoutSeconds: -1}
   rejected: spec.nodeReadyTimeoutSeconds in body should be greater than or equal to 0
@@ -242,6 +249,11 @@
   spec: {command: ["true"], env: [{name: A, value: b}]}
   status: {startTime: "2026-01-01T00:00:00Z"}
   edit: {env: [{name: A, value: c}]}
+  rejected: create a new NodeOp instead
+- case: a fallback after the start
+  spec: {command: ["true"], rebootOnSuccess: true}
+  status: {startTime: "2026-01-01T00:00:00Z"}
+  edit: {fallbackAfterSeconds: 600}
   rejected: create a new NodeOp instead
 - case: the command after the start
   spec: {command: ["true"]}

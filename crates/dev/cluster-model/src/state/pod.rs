@@ -89,6 +89,7 @@ pub(crate) struct Report {
 }
 
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct PodState {
     pub(crate) purpose: Purpose,
     /// UID of the NodeOp. Empty for workloads.

@@ -246,3 +246,58 @@ async fn reboot_timeout_of_rollback_stays_true() {
     assert_failed(&world, "a", NodeReason::RebootTimedOut, "Once it is Ready");
     assert!(!message(&world, "a").contains("is down"));
 }
+
+/// A NodeOp with `fallbackAfterSeconds`. The model has the stories of whole restores.
+mod configuration {
+    use super::*;
+
+    async fn at_step(step: NodeStep) -> World {
+        let verify = json!({"command": ["check"], "activeDeadlineSeconds": 100});
+        let fields = json!({"fallbackAfterSeconds": 300, "verify": verify});
+        let mut world = World::new(&with(drain_and_reboot(), &fields), &["a", "b"]);
+        world.reach("a", step).await;
+        world
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn verify_timeout_counts_from_confirmation() {
+        let mut world = at_step(NodeStep::Verifying).await;
+        run_for(&mut world, 200).await;
+        let confirmed = container("watchdog", &json!({"terminated": {"exitCode": 0}}));
+        let status = json!({"status": {"initContainerStatuses": [confirmed]}});
+        world.patch(&world.paths("-verify")[0], status);
+        run_for(&mut world, 80).await;
+        assert_eq!(world.entry("a").step, Some(NodeStep::Verifying));
+        run_for(&mut world, 40).await;
+        assert_failed(&world, "a", NodeReason::VerifyFailed, "within 100 s");
+        assert!(!message(&world, "a").contains("restored"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_confirming_container_writes_to_node() {
+        let mut world = at_step(NodeStep::Verifying).await;
+        world.reconcile().await.unwrap();
+        let spec = &world.get(&world.paths("-verify")[0])["spec"];
+        let writable = |container: &Value| -> Vec<Value> {
+            assert!(container["securityContext"]["privileged"].is_null());
+            let mounts = container["volumeMounts"].as_array().unwrap();
+            mounts
+                .iter()
+                .filter(|mount| mount["readOnly"] != true)
+                .map(|mount| mount["mountPath"].clone())
+                .collect()
+        };
+        let marker = "/host/usr/local/.kairos/configuration/marker";
+        assert_eq!(writable(&spec["initContainers"][0]), [marker]);
+        assert_eq!(writable(&spec["containers"][0]), [""; 0]);
+        assert!(spec["hostNetwork"].is_null());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn deletion_before_reboot_warns_of_untried_change() {
+        let mut world = at_step(NodeStep::AwaitingReboot).await;
+        delete_operation(&world);
+        world.reconcile().await.unwrap();
+        assert_eq!(event_type(&world, "ChangeUnguarded").unwrap(), "Warning");
+    }
+}

@@ -453,6 +453,17 @@ fn rollback_that_has_rebooted_is_not_advised_again() {
 }
 
 #[test]
+fn message_names_files_that_were_taken_back() {
+    let mut fixture = failed(SPEC, B_FAILED);
+    fixture.reconcile();
+    let files = "warnings: [{reason: CommandWarning, message: 2 files were moved.}]";
+    fixture.report_rollback(COMPLETED, &format!("b: {{phase: Completed, {files}}}"));
+    let message = fixture.status().node_statuses["b"].message.clone().unwrap();
+    assert!(message.contains(" 2 files were moved. "), "{message}");
+    assert!(!fixture.message().contains("The damage is not over"));
+}
+
+#[test]
 fn pull_failure_keeps_its_advice() {
     let nodes = B_FAILED.replace("internal: {", "internal: {podLacksImage: true, ");
     let mut fixture = failed(SPEC, &nodes);
