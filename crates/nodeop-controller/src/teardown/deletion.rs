@@ -10,6 +10,7 @@ use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, NodeState, NodeStatus,
 use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{DeleteParams, ListParams, PropagationPolicy};
 use kube::{Resource as _, ResourceExt as _};
@@ -85,14 +86,12 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
                 marked => marked.unwrap_or(Cordon::RemoveOwn),
             };
             changed.insert(name, cordon);
-            if let Some(what) = restore_wait(context, name, entry, deleted, now).await? {
+            if let Some(what) = restore_wait(context, name, entry, now).await? {
                 waits.insert(name.clone(), what);
-            } else if node_op.spec.fallback_after_seconds.is_some()
-                && !entry.step.is_some_and(NodeStep::has_finished_reboot)
-            {
+            } else if entry.internal.unconfirmed_boot_id.is_some() && !starts_no_pod(entry) {
                 let note = format!(
-                    "The change on {name} is untried. If the node is in the cluster when it is \
-                     released, it keeps the change, and will not undo it if its next boot fails."
+                    "No Pod has confirmed the change on {name}. If the node is in the cluster when \
+                     it is released, it keeps the change, and will not undo it later."
                 );
                 publish(context, watched, Report::warning("ChangeUnguarded", note)).await;
             }
@@ -138,7 +137,8 @@ async fn mark(
     deleted: Timestamp,
 ) -> Result<Cordon> {
     marks::set(context, node_op, name, entry).await?;
-    if !starts_no_pod(entry, deleted) {
+    let is_lasting = |since: &Time| deleted.duration_since(since.0) >= MAX_NORMAL_START;
+    if !starts_no_pod(entry) || !entry.since.as_ref().is_some_and(is_lasting) {
         return Ok(Cordon::RemoveOwn);
     }
     let failed = NodeStatus {
@@ -149,29 +149,24 @@ async fn mark(
     Ok(fallback.map_or(Cordon::RemoveOwn, |_| Cordon::Keep))
 }
 
-fn starts_no_pod(entry: &NodeStatus, deleted: Timestamp) -> bool {
-    entry.step == Some(NodeStep::Verifying)
-        && entry.reason == Some(NodeReason::PodNotStarting)
-        && entry
-            .since
-            .as_ref()
-            .is_some_and(|since| deleted.duration_since(since.0) >= MAX_NORMAL_START)
+fn starts_no_pod(entry: &NodeStatus) -> bool {
+    entry.step == Some(NodeStep::Verifying) && entry.reason == Some(NodeReason::PodNotStarting)
 }
 
 /// Returns the wait for a node that starts no Pod with the command's change. Without its claim, the
-/// node would keep that change, and no later NodeOp could repair it.
+/// node would keep that change, and no later NodeOp could repair it. Unlike an upgrade, this
+/// allows no time for a normal start, because users replace a NodeOp as soon as they see the error.
 async fn restore_wait(
     context: &Context,
     name: &str,
     entry: &NodeStatus,
-    deleted: Timestamp,
     now: Timestamp,
 ) -> Result<Option<String>> {
     let (Some(boot), Some(deadline)) = (&entry.internal.unconfirmed_boot_id, &entry.deadline)
     else {
         return Ok(None);
     };
-    let is_pending = starts_no_pod(entry, deleted)
+    let is_pending = starts_no_pod(entry)
         && now < deadline.0
         && claims::read_boot_id(context, name).await?.as_ref() == Some(boot);
     Ok(is_pending.then(|| format!("the restore of its configuration, until {}", deadline.0)))

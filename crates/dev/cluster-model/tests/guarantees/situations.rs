@@ -659,7 +659,12 @@ mod configuration {
 
     #[test]
     fn deletion_waits_for_node_that_starts_no_pod() {
-        let ending = play("Configure/Four/Worker/ChangeStartsNoPod/Verifying+150:Delete");
+        let ending = play("Configure/Four/Worker/ChangeStartsNoPod/Verifying+20:Delete");
+        assert!(
+            ending
+                .time_of(&["PodNotStarting", "restores its"])
+                .is_some()
+        );
         assert_eq!(state(&ending, "w1"), ("v1", 1, false));
     }
 

@@ -18,6 +18,7 @@ use crate::objects::{reboot_pod_name, verify_pod, verify_pod_name};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, set_warning, warning};
+use crate::state::explanation::Explanation;
 use crate::state::observed::{Progress, annotation, describe_failure, is_lost, progress, state};
 use crate::state::placement::has_substitute;
 use crate::state::reason::FailureReason;
@@ -97,7 +98,13 @@ pub(super) async fn verifying(
             StepOutcome::failed(FailureReason::VerifyFailed, message)
         }
         Progress::Running => StepOutcome::InProgress,
-        Progress::Starting(_) => pods::not_started(reconcile, node, &pod).await?,
+        Progress::Starting(_) => match pods::not_started(reconcile, node, &pod).await? {
+            StepOutcome::Wait(reason, why) if entry.internal.unconfirmed_boot_id.is_some() => {
+                let next_step = "If this lasts, the node restores its configuration by itself.";
+                StepOutcome::wait(reason, Explanation::new(why.cause, next_step))
+            }
+            outcome => outcome,
+        },
     })
 }
 
