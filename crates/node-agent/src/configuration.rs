@@ -184,14 +184,20 @@ fn save(
     };
     // The other words are the IDs of the images.
     let facts: Vec<&str> = trial.split_whitespace().take(4).collect();
+    // If an earlier NodeOp has failed or was replaced before its reboot, the files have its untried
+    // change. Its copy is the configuration that is known to work.
+    let has_working_copy = host.exists(&format!("{DIRECTORY}/saved"))
+        && watchdog::read(host, &format!("{DIRECTORY}/boots")).trim() == host.boot_id()?;
     let write = || {
         let directory = host.join(DIRECTORY);
-        drop(fs::remove_dir_all(&directory));
-        fs::create_dir_all(directory.parent().unwrap_or(&directory))?;
-        DirBuilder::new().mode(0o700).create(&directory)?;
-        fs::create_dir(host.join(MARKER_DIRECTORY))?;
+        if !has_working_copy {
+            drop(fs::remove_dir_all(&directory));
+            fs::create_dir_all(directory.parent().unwrap_or(&directory))?;
+            DirBuilder::new().mode(0o700).create(&directory)?;
+            fs::create_dir(host.join(MARKER_DIRECTORY))?;
+            commands.run("sh", &[&"-c", &watchdog::SCRIPT, &"watchdog", &"save"])?;
+        }
         fs::write(directory.join("facts"), facts.join(" "))?;
-        commands.run("sh", &[&"-c", &watchdog::SCRIPT, &"watchdog", &"save"])?;
         write_atomically(&host.join(&Marker::Armed.path()), args.owner.as_bytes())?;
         anyhow::Ok(())
     };

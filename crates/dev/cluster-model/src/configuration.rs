@@ -71,13 +71,16 @@ impl World {
             ("check", _) => {}
             (_, Some(Marker::Restored)) => return Some(failure("FellBack; It has restored.")),
             ("arm", _) => {
-                if marker.is_none() {
-                    configuration.guard = Some(Guard {
-                        owner: flag(container, "--owner")?.to_owned(),
-                        marker: Marker::Armed,
-                        saved: configuration.on_disk.clone(),
-                    });
-                }
+                let earlier = configuration.guard.take();
+                let earlier =
+                    earlier.filter(|guard| marker.is_some() || guard.boot == machine.boot);
+                configuration.guard = Some(Guard {
+                    owner: flag(container, "--owner")?.to_owned(),
+                    marker: Marker::Armed,
+                    saved: earlier
+                        .map_or_else(|| configuration.on_disk.clone(), |guard| guard.saved),
+                    boot: machine.boot,
+                });
                 let seconds = flag(container, "--seconds")?.parse().unwrap();
                 machine.watchdog = Some(Watchdog {
                     subject: Subject::Configuration,

@@ -262,8 +262,11 @@ clear_precaution() {
 # Ends the watchdog for good.
 retire() {
     echo "$*"
-    # The next NodeOp saves its own copy as soon as the hooks are gone.
-    [ -z "$owner" ] || ! grep -qsF "$owner" "$marker"/* || rm -rf "$configuration/saved"
+    # The next NodeOp starts as soon as the hooks are gone. In the boot of the command, it still
+    # needs this copy, which is the configuration that the node has booted with.
+    if [ -n "$owner" ] && [ "$boot" != "$first_boot" ] && grep -qsF "$owner" "$marker"/*; then
+        rm -rf "$configuration/saved"
+    fi
     remove_hooks
     clear_precaution
 }
@@ -324,12 +327,9 @@ watch() {
     signal=''
     trap 'signal=TERM' TERM
     boots=0 first_boot=''
+    [ -z "$owner" ] || read -r first_boot < "$notes/boots"
     is_needed || retire "the node does not run the $change that this watchdog was armed for"
-    if [ -n "$owner" ]; then
-        read -r first_boot < "$notes/boots"
-    else
-        count_boot
-    fi
+    [ -n "$owner" ] || count_boot
     # Tells the node agent that the boot variables below are no rollback.
     [ "$boots" -lt 2 ] || : > "$credentials/precaution"
     settle=$((seconds / 6))

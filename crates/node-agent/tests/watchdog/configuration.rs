@@ -151,6 +151,17 @@ fn further_pod_saves_nothing_and_third_boot_restores() {
 
 #[test]
 #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn retry_of_failed_command_does_not_save_damage() {
+    let machine = changed("0 joined");
+    machine.watch();
+    assert_eq!(machine.step("arm", "default/retry@2"), Ok(()));
+    machine.write("api", "0 absent\n");
+    machine.boot();
+    assert!(!has_change(&machine));
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
 fn power_cut_at_each_write_ends_restored() {
     for cut in 1.. {
         let machine = changed("0 absent");

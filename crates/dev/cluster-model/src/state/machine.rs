@@ -79,6 +79,8 @@ pub(crate) struct Guard {
     pub(crate) owner: String,
     pub(crate) marker: Marker,
     pub(crate) saved: BTreeSet<String>,
+    /// The boot in which the command has run.
+    pub(crate) boot: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
