@@ -26,7 +26,7 @@ spec:
       fi
       # The node's own agent parses the file, and the node's other files too.
       parse() { chroot /host kairos-agent run-stage --cloud-init-paths /dev/stdin no-such-stage 2>&1; }
-      errors() { echo "$1" | grep '^[[:space:]]' | sed 's/ `.*`//'; }
+      errors() { echo "$1" | sed -n '/Some errors found/,$p' | grep '^[[:space:]]' | sed 's/ `.*`//'; }
       without=$(parse < /dev/null)
       with=$(parse < "$SOURCE")
       if [ "$(errors "$with")" != "$(errors "$without")" ]; then
