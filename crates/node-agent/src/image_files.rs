@@ -188,6 +188,7 @@ impl<'a> ImageFiles<'a> {
             let content = read_content(CWD, entry.path().as_os_str())?;
             if let Some(old) = &old
                 && old.size() == new.len()
+                && (new.is_symlink() || old.access() == (new.mode(), new.uid(), new.gid()))
                 && old.content()? == content
             {
                 continue;
@@ -313,6 +314,10 @@ impl NodeFile {
 
     fn size(&self) -> u64 {
         self.stat.st_size.cast_unsigned()
+    }
+
+    fn access(&self) -> (u32, u32, u32) {
+        (self.stat.st_mode, self.stat.st_uid, self.stat.st_gid)
     }
 
     /// Returns `true` if `rsync --update` keeps this entry, although the image has `new` there.

@@ -244,8 +244,7 @@ impl Node {
         let mut expected = self.persistent();
         let mut taken = expected.clone();
         taken.retain(|path, new| {
-            let is_same =
-                |old: &Leaf| (old.is_symlink, &old.content) == (new.is_symlink, &new.content);
+            let is_same = |old: &Leaf| (old.mode, &old.content) == (new.mode, &new.content);
             !before.get(path).is_some_and(is_same)
                 && !directories.contains(&self.path(PERSISTENT).join(path))
         });
