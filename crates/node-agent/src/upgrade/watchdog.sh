@@ -148,6 +148,7 @@ save() {
 
 # May be interrupted and repeated. On a full disk, it gives up the rejected files.
 restore() {
+    [ -d "$configuration/saved" ] || return 1
     copy_configuration "$configuration/saved" "$host" "$configuration/rejected" ||
         copy_configuration "$configuration/saved" "$host"
 }
