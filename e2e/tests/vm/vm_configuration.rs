@@ -15,16 +15,18 @@ use serde_json::{Value, json};
 const RECIPE: &str = include_str!("../../../deploy/examples/configuration/nodeop.yaml");
 const TIMEOUT: Duration = Duration::from_mins(50);
 const TARGET: &str = "/oem/91_operator.yaml";
-const LINK: &str = "/etc/systemd/network/10-link.network";
+/// The settings of both network cards. The machine can reach the API server through either.
+const NETWORK: &str = "/etc/systemd/network/10-*.network";
 const SETTING: &str = "/etc/rancher/k3s/config.yaml.d/90-operator.yaml";
 /// Valid YAML, which still makes Kairos skip all of /oem.
 const INVALID: &str = "#cloud-config\nusers:\n- name: admin\n  shell: [/bin/bash]\n";
 
-/// Returns a cloud config that writes one file.
-fn writes(path: &str, content: &str) -> String {
-    let file = json!({"path": path, "permissions": 0o644, "content": content});
-    let config = json!({"stages": {"initramfs": [{"files": [file]}]}});
-    format!("#cloud-config\n{config}\n")
+/// Returns a cloud config with one step.
+fn cloud_config(step: &Value) -> String {
+    format!(
+        "#cloud-config\n{}\n",
+        json!({"stages": {"initramfs": [step]}})
+    )
 }
 
 /// The steps take an hour, so all of them run before any result is compared.
@@ -32,7 +34,7 @@ fn writes(path: &str, content: &str) -> String {
 async fn bad_configuration_undoes_itself() {
     let started = Fixture::start_with("configuration", BootMode::Grub, |_, _| Ok(()));
     let mut fixture = started.await.unwrap();
-    let files = format!("ls /oem /usr/local/cloud-config | grep -v ^95_; cat {LINK}");
+    let files = format!("ls /oem /usr/local/cloud-config | grep -v ^95_; cat {NETWORK}");
     let before = fixture.machine.run(&files).await.unwrap();
 
     let rejected = roll_out(&mut fixture, "rejected", INVALID, json!({})).await;
@@ -44,17 +46,16 @@ async fn bad_configuration_undoes_itself() {
         unchecked,
     )
     .await;
-    let network = writes(
-        LINK,
-        &before[before.find("[Match]").unwrap()..].replace("=10.", "=11."),
-    );
+    let network = cloud_config(&json!({"commands": [format!("sed -i s/=10/=11/ {NETWORK}")]}));
     let quick = json!({"fallbackAfterSeconds": 300});
     let addresses = roll_out(&mut fixture, "addresses", &network, quick).await;
     let after = fixture.machine.run(&files).await.unwrap();
 
     let break_oem = format!("printf '{INVALID}' > {TARGET}");
     fixture.machine.run(&break_oem).await.unwrap();
-    let good = writes(SETTING, "kubelet-arg+: [max-pods=150]\n");
+    let content = "kubelet-arg+: [max-pods=150]\n";
+    let file = json!({"path": SETTING, "permissions": 0o600, "content": content});
+    let good = cloud_config(&json!({"files": [file]}));
     let repaired = roll_out(&mut fixture, "repair", &good, json!({})).await;
     let kept = format!("sleep 30; cat {SETTING}; ls /oem | grep watchdog || true");
     let kept = fixture.machine.run(&kept).await.unwrap();
@@ -68,7 +69,7 @@ async fn bad_configuration_undoes_itself() {
         (repaired.phase, repaired.reason),
         (NodePhase::Completed, None)
     );
-    assert_eq!(kept, "kubelet-arg+: [max-pods=150]\n");
+    assert_eq!(kept, content);
 }
 
 /// Runs the recipe with this cloud config and these changes of its spec.
