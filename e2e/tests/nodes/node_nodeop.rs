@@ -24,9 +24,9 @@ const EXAMPLE: &str = include_str!("../../../deploy/examples/nodeop.yaml");
 /// The recipe that rolls out a cloud config.
 const CLOUD_CONFIG: &str = include_str!("../../../deploy/examples/configuration/nodeop.yaml");
 /// Reports any list as `kairos-agent run-stage` reports an error. `vm_configuration` runs that.
-const PARSER: &str = r##"#!/bin/sh
-echo "  debug output that differs in each run: $$"
-! grep -qF [ || printf "Some errors found\n  line 2: cannot unmarshal !!seq into string\n""##;
+const PARSER: &str = r#"#!/bin/sh
+date "+  debug output that differs in each run: %N"
+! grep -qF [ || printf "Some errors found\n  line 2: cannot unmarshal !!seq into string\n""#;
 /// The smallest manifest for the Go operator.
 const MINIMAL: &str = include_str!("../data/compat/nodeop-minimal.yaml");
 
