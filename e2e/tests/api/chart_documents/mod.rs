@@ -318,7 +318,7 @@ fn complete_manifest(page: &str, manifest: &str) -> String {
         "docs/osartifacts.md" | "docs/reference/osartifact.md" => {
             ("build.kairos.io/v1alpha2", "OSArtifact", None)
         }
-        "docs/nodeop.md" | "docs/reference/nodeop.md" => (
+        "docs/nodeop.md" | "docs/configuration.md" | "docs/reference/nodeop.md" => (
             "operator.kairos.io/v1alpha1",
             "NodeOp",
             Some(("command", "[uname]")),

@@ -294,8 +294,8 @@ mod configuration {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn deletion_before_reboot_warns_of_untried_change() {
-        let mut world = at_step(NodeStep::AwaitingReboot).await;
+    async fn deletion_during_reboot_warns_of_untried_change() {
+        let mut world = at_step(NodeStep::Rebooting).await;
         delete_operation(&world);
         world.reconcile().await.unwrap();
         assert_eq!(event_type(&world, "ChangeUnguarded").unwrap(), "Warning");
