@@ -101,7 +101,7 @@ const CONDA_CLIENT: &str = r#"#!/bin/sh
 PATH=$REAL_PATH
 echo "${0##*/} $1" >> "$CALLS"
 while [ "$1" != --prefix ]; do shift; done
-mkdir -p "$2/bin" && cp /bin/true "$2/bin/cargo-deny"
+mkdir -p "$2/bin" && echo '#!/bin/sh' > "$2/bin/cargo-deny" && chmod +x "$2/bin/cargo-deny"
 "#;
 /// Stands in for a Python with pip. Once it finds py-rattler, it installs the same cargo-deny.
 const PYTHON: &str = r#"#!/bin/sh
@@ -116,7 +116,8 @@ case $* in
     [ -d "${PYTHONPATH%%:*}/rattler" ] || exit
     echo "rattler $4" >> "$CALLS"
     while [ "$1" != --prefix ]; do shift; done
-    mkdir -p "$2/bin" && cp /bin/true "$2/bin/cargo-deny" ;;
+    mkdir -p "$2/bin" && echo '#!/bin/sh' > "$2/bin/cargo-deny"
+    chmod +x "$2/bin/cargo-deny" ;;
 esac
 "#;
 /// Stands in for a cargo that must compile nothing.

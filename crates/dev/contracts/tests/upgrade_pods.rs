@@ -58,8 +58,10 @@ fn run(pod: Pod, image_minor: u8) -> Exit {
     let [host, root] = ["host", "root"].map(|name| directory.path().join(name));
     write_system(&host, 36);
     write_system(&root, image_minor);
-    symlink("/bin/true", root.join("kairos-agent")).unwrap();
-    symlink("/bin/true", root.join("mount")).unwrap();
+    // A link to `true` would fail with the Rust coreutils, which choose the command by its name.
+    let succeed = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/succeed.sh");
+    symlink(succeed, root.join("kairos-agent")).unwrap();
+    symlink(succeed, root.join("mount")).unwrap();
     fs::create_dir_all(root.join("tmp/image/etc")).unwrap();
     fs::create_dir(root.join("proc")).unwrap();
     fs::write(root.join("proc/mounts"), "").unwrap();

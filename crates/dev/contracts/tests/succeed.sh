@@ -1,0 +1,2 @@
+#!/bin/sh
+# Stands in for a command that succeeds.
