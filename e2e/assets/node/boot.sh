@@ -105,6 +105,17 @@ fi
 [ ! -d "$node/disk" ] || show_disk
 
 mount -t proc proc "$root/proc"
+# Only the network settings belong to the node. All others are those of the machine, which would
+# reboot at a kernel oops if the kubelet had its way. The kubelet does not start unless it can write
+# these six, so it gets ordinary files.
+mount --bind "$root/proc/sys" "$root/proc/sys"
+mount --bind "$root/proc/sys/net" "$root/proc/sys/net"
+mount -o remount,bind,ro "$root/proc/sys"
+for setting in kernel/keys/root_maxbytes kernel/keys/root_maxkeys kernel/panic \
+    kernel/panic_on_oops vm/overcommit_memory vm/panic_on_oom; do
+    echo 0 > "$node/sysctl-${setting##*/}"
+    mount --bind "$node/sysctl-${setting##*/}" "$root/proc/sys/$setting"
+done
 mount --bind "$node/boot-id" "$root/proc/sys/kernel/random/boot_id"
 mount --bind "$node/cmdline" "$root/proc/cmdline"
 # A write to this file reboots the machine, from any PID namespace.

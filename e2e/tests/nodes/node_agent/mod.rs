@@ -24,6 +24,7 @@ async fn agent_reboots_only_named_boot_once() {
     let [plain, deaf, dark] = ["plain", "deaf", "dark"].map(|name| nodes.get(name).unwrap());
     tokio::join!(
         timed("plain", async {
+            kubelet_leaves_settings_of_machine(plain);
             check_pod_only_reads_host(&pods, plain).await;
             agent_runs_host_shell(&pods, plain).await;
             other_boot_id_prevents_reboot(&pods, plain).await;
@@ -41,6 +42,14 @@ async fn agent_reboots_only_named_boot_once() {
     );
     let after = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     assert_eq!(after, machine, "the machine itself has rebooted");
+}
+
+/// The machine may already have the kubelet's values, so comparing them would prove nothing.
+fn kubelet_leaves_settings_of_machine(node: &Node) {
+    let mounts = node.seen_file("/proc/1/mountinfo").unwrap();
+    assert!(mounts.contains(" /proc/sys ro,"), "{mounts}");
+    assert!(mounts.contains("/sysctl-panic /proc/sys/kernel/panic "));
+    assert_eq!(node.seen_file("/proc/sys/kernel/panic").unwrap(), "10");
 }
 
 async fn check_pod_only_reads_host(pods: &Pods, node: &Node) {
