@@ -101,11 +101,7 @@ impl Supervisor {
     pub fn start() -> anyhow::Result<Self> {
         let failed = "failed to make the directory of a test run";
         let user = rustix::process::getuid().as_raw();
-        // Four nodes take 3 GB, and Debian 13, Fedora and Arch keep /tmp in memory.
-        let parent = std::env::var_os("TMPDIR")
-            .and_then(|directory| std::path::absolute(directory).ok())
-            .unwrap_or_else(|| "/var/tmp".into());
-        let root = parent.join(format!("kairos-operator-e2e-{user}"));
+        let root = assets::temporary_directory().join(format!("kairos-operator-e2e-{user}"));
         let mut script = Command::new("sh")
             .args(["-c", SCRIPT, "run.sh"])
             .arg(root)

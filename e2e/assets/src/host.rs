@@ -7,6 +7,14 @@ pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
+/// Returns the directory in which clusters and their nodes keep their files. It is not `/tmp`,
+/// because four nodes take 3 GB, and Debian 13, Fedora and Arch keep `/tmp` in memory.
+pub fn temporary_directory() -> PathBuf {
+    std::env::var_os("TMPDIR")
+        .and_then(|directory| std::path::absolute(directory).ok())
+        .unwrap_or_else(|| "/var/tmp".into())
+}
+
 /// Lets the calling thread yield the CPU to all others. Linux keeps a nice value for each thread,
 /// which the threads and processes that it starts inherit. The priority cannot be raised again.
 pub fn lower_priority() {

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use crate::apt::apt_install;
 use crate::control_groups;
-use crate::host::{installed_binary, is_root};
+use crate::host::{installed_binary, is_root, temporary_directory};
 use crate::progress::progress;
 
 /// The reason why this machine cannot run real nodes, with a remedy.
@@ -43,7 +43,7 @@ const BINARIES: [(&str, &str); 6] = [
     ("unshare", "util-linux"),
 ];
 
-/// The steps that each node takes at its start, tried once in a temporary directory.
+/// The steps that each node takes at its start, tried once on the file system of the nodes.
 const DRY_RUN: &str = "set -e; cd \"$1\"; mkdir lower upper work root
 mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work node root
 mkdir root/old-root; cd root; pivot_root . old-root";
@@ -96,7 +96,8 @@ pub fn supported() -> Result<(), Reason> {
 }
 
 fn dry_run() -> Result<(), String> {
-    let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let directory =
+        tempfile::tempdir_in(temporary_directory()).map_err(|error| error.to_string())?;
     let output = Command::new("unshare")
         .args([
             "--mount",
