@@ -6,7 +6,8 @@
 //! Files with real nodes need particular care. Each real node has a cgroup with as much CPU weight
 //! as all other processes together. Beside four busy nodes, the API servers of all files therefore
 //! share a fifth of the machine, and their tests miss deadlines. A second file with real nodes
-//! starts only when no other file is left to start.
+//! starts only when no other file is left to start, and a third never does, however many cores the
+//! machine has.
 
 use std::{
     collections::VecDeque,
@@ -66,16 +67,17 @@ pub(super) fn run_all<'a, T: Send>(
     let prefers_nodes: &[&Queue] = &[&with_nodes, &others];
     let without_nodes: &[&Queue] = &[&others];
     let prefers_others: &[&Queue] = &[&others, &with_nodes];
-    let group = if has_slow_file {
+    let first_group = if has_slow_file {
         [prefers_nodes, without_nodes, without_nodes]
     } else {
         [prefers_nodes, without_nodes, prefers_others]
     };
     let groups = (cores / CORES_PER_GROUP).clamp(1, MAX_GROUPS);
     thread::scope(|scope| {
-        let workers: Vec<_> = group
-            .repeat(groups)
+        let workers: Vec<_> = first_group
             .into_iter()
+            .chain(iter::repeat(without_nodes))
+            .take(groups * first_group.len())
             .map(|queues| {
                 scope.spawn(|| {
                     iter::from_fn(|| next_file(queues))
@@ -156,9 +158,13 @@ mod tests {
 
     #[test]
     fn at_most_two_workers_run_real_nodes() {
-        for (suite, limit) in [(Suite::Nodes, 2), (Suite::Vm, 1)] {
+        for (suite, cores, limit) in [
+            (Suite::Nodes, 2, 2),
+            (Suite::Nodes, 4, 2),
+            (Suite::Vm, 2, 1),
+        ] {
             let files = ["a", "b", "c", "d"].map(|name| TestFile { suite, name });
-            let workers = run_all(&files, 2, |_| {
+            let workers = run_all(&files, cores, |_| {
                 // Gives every worker the time to take a file.
                 thread::sleep(Duration::from_millis(50));
                 Ok(thread::current().id())
