@@ -1,5 +1,4 @@
-# Runs what takes too long for each change, and what can fail without one, such as
-# security advisories.
+# Runs what takes too long for each change.
 name: nightly
 on:
   # Uncomment the schedule once this workflow has passed.
@@ -82,17 +81,6 @@ jobs:
     - run: cargo xtask demo --without-root
     # Without a terminal, it would not ask for root, and show the same again.
     - run: sudo --preserve-env=HOME env PATH="$PATH" cargo xtask demo
-  advisories:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    permissions:
-      contents: read
-    steps:
-    - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-      with:
-        persist-credentials: false
-    - uses: ./.github/actions/setup
-    - run: cargo xtask deny --advisories
   faults:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

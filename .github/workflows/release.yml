@@ -86,7 +86,7 @@ jobs:
       contents: write
       # Pushes the images and the chart.
       packages: write
-      # The next two sign the provenance.
+      # The next two sign the provenance, which GitHub offers only to public repositories.
       id-token: write
       attestations: write
     steps:
@@ -111,9 +111,11 @@ jobs:
           --plugin images/plugin/kubectl-kairos-darwin-arm64.tar.gz \
           --plugin images/plugin/kubectl-kairos-darwin-amd64.tar.gz
     - uses: actions/attest-build-provenance@a2bbfa25375fe432b6a289bc6b6cd05ecd0c4c32 # v4.1.0
+      if: ${{ !github.event.repository.private }}
       with:
         subject-checksums: release/SHA256SUMS
     - uses: actions/attest-build-provenance@a2bbfa25375fe432b6a289bc6b6cd05ecd0c4c32 # v4.1.0
+      if: ${{ !github.event.repository.private }}
       with:
         subject-checksums: release/IMAGES
     - run: gh release create "$GITHUB_REF_NAME" --verify-tag --prerelease="$IS_PRERELEASE" --notes-file release/NOTES.md release/*
