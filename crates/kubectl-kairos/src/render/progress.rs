@@ -10,9 +10,9 @@ use crate::state::controller::{Controller, Installation};
 use crate::state::object::Object;
 use crate::state::operation::{Operation, is_queued, node_message, node_state, node_warnings};
 
-/// Time that a controller may take to write the first status. Another replica may have to take over
-/// first.
-const MAX_SECONDS_WITHOUT_STATUS: u64 = 60;
+/// Time that a controller may take to write the first status. A new Pod waits for up to 125 s if
+/// the previous one could not release its Lease, as when the chart has removed its permissions.
+const MAX_SECONDS_WITHOUT_STATUS: u64 = 180;
 
 /// Which changes of an operation are logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -356,15 +356,15 @@ mod tests {
     fn missing_status_names_controller() {
         let object = |status| Object::Artifact(Box::new(artifact(&status)));
         let pending = object(serde_json::json!({"phase": "Pending"}));
-        assert_eq!(missing_status(&pending, 60), None);
+        assert_eq!(missing_status(&pending, 180), None);
         let mut operation = operation("Running", &[]);
         operation.status.phase = None;
         for new in [
             Object::Operation(Box::new(operation)),
             object(serde_json::json!({})),
         ] {
-            assert_eq!(missing_status(&new, 59), None);
-            let message = missing_status(&new, 60).unwrap();
+            assert_eq!(missing_status(&new, 179), None);
+            let message = missing_status(&new, 180).unwrap();
             assert!(message.ends_with(".enabled=true."), "{message}");
         }
     }
