@@ -214,7 +214,7 @@ fn invalid_value_is_rejected_by_name() {
         let rejection = chart::template(&["--set", wrong]).unwrap_err().to_string();
         assert!(rejection.contains(named), "{wrong}: {rejection}");
     }
-    assert!(chart::template(&["--set", "global.parent=x"]).is_ok());
+    assert!(chart::template(&["--set", "global.parent=x,enabled=true"]).is_ok());
 }
 
 #[test]
