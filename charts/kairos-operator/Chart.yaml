@@ -1,14 +1,12 @@
 apiVersion: v2
 name: kairos-operator
-description: Upgrades Kairos nodes, runs commands on them, and builds their images
+description: An independent operator that upgrades Kairos nodes, runs commands on them, and builds their images
 type: application
 # Both are the version of the workspace: chart and images of a release belong together.
 version: 0.1.0
 appVersion: 0.1.0
 kubeVersion: ">=1.30.0-0"
 keywords: [kairos, operator, upgrade, reboot, nodes, immutable]
-home: https://kairos.io
-icon: https://raw.githubusercontent.com/cncf/artwork/58c36e399145cca53f53a317cc61dec09416f58b/projects/kairos/icon/color/kairos-icon-color.svg
 maintainers:
 - name: The kairos-operator contributors
 annotations:

@@ -94,11 +94,10 @@ pub(crate) fn manifest(
         "metadata": {"name": "kairos"},
         "spec": {
             "version": tag,
-            "homepage": "https://kairos.io",
             "shortDescription": "Run commands on Kairos nodes, upgrade them, build images",
             "description": "Runs commands on the nodes of a cluster, upgrades Kairos, builds and \
-                            downloads bootable images, and shows the progress. Needs \
-                            kairos-operator in the cluster.",
+                            downloads bootable images, and shows the progress. It belongs to an \
+                            independent operator, and does not work with the official one.",
             "platforms": platforms,
         },
     });

@@ -55,7 +55,10 @@ fn contents(package: &Package) -> Option<Contents> {
         name,
         binaries,
         version: package.version.to_string(),
-        description: package.description.clone().unwrap_or_default(),
+        description: format!(
+            "Part of an independent operator for Kairos. {}",
+            package.description.as_deref().unwrap_or_default()
+        ),
         license: package.license.clone().unwrap_or_default(),
         repository: package.repository.clone(),
     })

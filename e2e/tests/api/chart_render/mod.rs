@@ -173,7 +173,6 @@ fn helm_lint_reports_no_problem() {
             .args(values);
         let text = helm.read().unwrap();
         assert!(!text.contains("[WARNING]"), "{text}");
-        assert!(!text.contains("icon is recommended"), "{text}");
     }
 }
 
