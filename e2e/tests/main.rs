@@ -16,7 +16,7 @@ mod api {
     mod api_recipes;
     mod api_server;
     mod chart_cluster;
-    mod chart_documents;
+    pub(crate) mod chart_documents;
     mod chart_render;
     mod cluster;
 }

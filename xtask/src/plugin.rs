@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::workspace::{PLUGIN, Workspace};
 
 /// The manifest for krew. Its name is the name of the plugin, as users type it after `kubectl`.
-const KREW: &str = "kairos.yaml";
+pub(crate) const KREW: &str = "kairos.yaml";
 
 /// Packs the binary into the directory with the images for the same architecture.
 pub(crate) fn pack(
@@ -33,7 +33,8 @@ pub(crate) fn pack(
         .with_context(|| format!("failed to write {}", path.display()))
 }
 
-fn archive_name(architecture: &str) -> String {
+/// Returns the name of the archive for Linux on this architecture.
+pub(crate) fn archive_name(architecture: &str) -> String {
     format!("{PLUGIN}-linux-{architecture}.tar.gz")
 }
 
@@ -70,13 +71,8 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Archive> {
     })
 }
 
-/// Returns the name and the text of the manifest for krew. `downloads` is the prefix of each
-/// archive's URL.
-pub(crate) fn manifest(
-    archives: &[Archive],
-    tag: &str,
-    downloads: &str,
-) -> anyhow::Result<(&'static str, String)> {
+/// Returns the manifest for krew. `downloads` is the prefix of each archive's URL.
+pub(crate) fn manifest(archives: &[Archive], tag: &str, downloads: &str) -> anyhow::Result<String> {
     let platforms: Vec<_> = archives
         .iter()
         .map(|archive| {
@@ -101,9 +97,7 @@ pub(crate) fn manifest(
             "platforms": platforms,
         },
     });
-    let text =
-        serde_saphyr::to_string(&manifest).context("failed to write the manifest for krew")?;
-    Ok((KREW, text))
+    serde_saphyr::to_string(&manifest).context("failed to write the manifest for krew")
 }
 
 #[cfg(test)]
@@ -120,7 +114,7 @@ mod tests {
         let path = directory.path().join("kubectl-kairos-darwin-arm64.tar.gz");
         fs::write(&path, "binary").unwrap();
         let archives = [linux, read(&path).unwrap()];
-        let (_, text) = manifest(&archives, "v1.2.3", "https://example.com/v1.2.3/").unwrap();
+        let text = manifest(&archives, "v1.2.3", "https://example.com/v1.2.3/").unwrap();
         let manifest: serde_json::Value = serde_saphyr::from_str(&text).unwrap();
         assert_eq!(manifest["spec"]["version"], "v1.2.3");
         let systems = [("linux", "amd64"), ("darwin", "arm64")];

@@ -14,8 +14,8 @@ use serde_json::json;
 
 use crate::{
     image::{self, Names, push},
-    plugin,
-    workspace::Workspace,
+    plugin::{self, KREW},
+    workspace::{PLUGIN, Workspace},
 };
 
 /// The directory of the generated CRDs, and the only file in it that is not a CRD.
@@ -55,7 +55,7 @@ pub(crate) struct Arguments {
     /// Prefix of docs/… in this release, for links in the notes and in the chart's alerts.
     #[arg(long, value_name = "URL", env = "RUNBOOKS_PREFIX", default_value = "")]
     runbooks: String,
-    /// URL prefix of the files of this release, from which krew downloads the plugin.
+    /// URL prefix of the files of this release, for the commands in the notes and for krew.
     #[arg(long, value_name = "URL", env = "DOWNLOADS_PREFIX", default_value = "")]
     downloads: String,
     /// The directory for the files.
@@ -121,7 +121,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     }
     let changelog = fs::read_to_string(workspace.root.join("CHANGELOG.md"))
         .context("failed to read CHANGELOG.md")?;
-    let notes = notes(&changelog, &arguments.runbooks)?;
+    let install = installation(arguments, &names);
+    let notes = format!("{install}\n{}", changes(&changelog, &arguments.runbooks)?);
     write(output, "NOTES.md", notes.as_bytes())?;
     let sums = checksums(output)?;
     write(output, "SHA256SUMS", sums.as_bytes())?;
@@ -135,9 +136,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         let repository = format!("{}/charts", names.registry);
         for chart in charts(&files) {
             connection.push_chart(&output.join(chart_file(chart)), &repository)?;
-            let install = connection.install_command(&repository, chart, &names.tag);
-            println!("pushed; to install it, run:\n\n{install}");
         }
+        println!("pushed; the notes begin with these commands:\n\n{install}");
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -176,8 +176,8 @@ fn add_plugin(arguments: &Arguments, sources: &BTreeSet<(String, PathBuf)>) -> a
     for archive in &archives {
         write(&arguments.output, &archive.name, &archive.content)?;
     }
-    let (name, text) = plugin::manifest(&archives, &arguments.tag, &arguments.downloads)?;
-    write(&arguments.output, name, text.as_bytes())
+    let text = plugin::manifest(&archives, &arguments.tag, &arguments.downloads)?;
+    write(&arguments.output, KREW, text.as_bytes())
 }
 
 /// Combines a controller's images for all architectures into an index. Adds each architecture
@@ -200,9 +200,55 @@ fn join(
     archive::write_for_all(&images, &names.reference(name), &path)
 }
 
+/// Returns the start of the notes: the commands that install this release. Without `--downloads`,
+/// they name the files in the release's directory.
+fn installation(arguments: &Arguments, names: &Names) -> String {
+    let Names { registry, tag } = names;
+    let Arguments {
+        downloads,
+        runbooks,
+        ..
+    } = arguments;
+    let plain_http = arguments.connection.helm_flag();
+    let archive = plugin::archive_name("amd64");
+    let plugin = if downloads.is_empty() {
+        format!("sudo tar -xzf {archive} -C /usr/local/bin {PLUGIN}")
+    } else {
+        format!(
+            "curl -fLO {downloads}{archive}\n\
+             sudo tar -xzf {archive} -C /usr/local/bin {PLUGIN}\n\
+             # Or, on any system that has krew:\n\
+             # kubectl krew install --manifest-url {downloads}{KREW}"
+        )
+    };
+    format!(
+        "Install or update the operator with Helm. If your cluster runs the official Kairos \
+         operator, [migrate]({runbooks}docs/migrate.md) instead.
+
+```sh
+CHART=oci://{registry}/charts/kairos-operator:{tag}
+helm upgrade --install kairos-operator \"$CHART\" --namespace kairos-operator \\
+  --create-namespace --reset-then-reuse-values{plain_http}
+```
+
+Or install it without Helm:
+
+```sh
+kubectl apply -f {downloads}install.yaml
+```
+
+Then install the kubectl plugin, here for Linux on amd64:
+
+```sh
+{plugin}
+```
+"
+    )
+}
+
 /// Returns the newest section of the changelog, without its heading. Links to documents are
 /// prefixed with `prefix`, because a release has no docs directory.
-fn notes(changelog: &str, prefix: &str) -> anyhow::Result<String> {
+fn changes(changelog: &str, prefix: &str) -> anyhow::Result<String> {
     let (_, text) = changelog
         .split("\n## ")
         .nth(1)
@@ -386,7 +432,7 @@ mod tests {
                 "{digests}"
             );
             let image = format!("image: registry.example.com/team/{name}:{}\n", &tag[1..]);
-            let is_controller = name != crate::workspace::PLUGIN;
+            let is_controller = name != PLUGIN;
             assert_eq!(
                 read("install.yaml").contains(&image),
                 is_controller,
@@ -412,7 +458,19 @@ mod tests {
         );
         let notes = read("NOTES.md");
         assert!(notes.starts_with(|first: char| first.is_alphabetic()));
-        assert!(notes.contains("](https://example.com/v1/docs/migrate.md)"));
+        let (install, changes) = notes.rsplit_once("```").unwrap();
+        for address in [
+            &format!(
+                "oci://registry.example.com/team/charts/kairos-operator:{}\n",
+                &tag[1..]
+            ),
+            "apply -f https://example.com/downloads/install.yaml\n",
+            "https://example.com/downloads/kubectl-kairos-linux-amd64.tar.gz\n",
+            "--manifest-url https://example.com/downloads/kairos.yaml\n",
+        ] {
+            assert!(install.contains(address), "{address}: {install}");
+        }
+        assert!(changes.contains("](https://example.com/v1/docs/migrate.md)"));
         for line in sums.lines() {
             let (digest, name) = line.split_once("  ").unwrap();
             let content = fs::read(output.path().join(name)).unwrap();

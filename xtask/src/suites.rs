@@ -226,7 +226,7 @@ fn declared_in<'a>(directory: &str) -> impl Iterator<Item = &'a str> + use<'a> {
         .lines()
         .skip_while(move |line| *line != header)
         .take_while(|line| *line != "}")
-        .filter_map(|line| line.trim_start().strip_prefix("mod ")?.strip_suffix(';'))
+        .filter_map(|line| line.split_once(" mod ")?.1.strip_suffix(';'))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Publishes a release with `cargo xtask release --push`, and installs it on a real node without
-//! the clone: first its chart from the registry, then its install.yaml.
+//! Publishes a release with `cargo xtask release --push`, and installs it on a real node with the
+//! commands in its notes: first its chart from the registry, then its install.yaml.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -19,9 +19,11 @@ use e2e::port::Port;
 use e2e::supervisor::Process;
 use e2e::world::World;
 use e2e::{chart, wait};
-use oci_image::{Image, ImageConfig, archive};
+use oci_image::{Image, ImageConfig, archive, tar_gzip};
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
+
+use crate::api::chart_documents::commands_with_chart;
 
 /// A pre-release, so that nothing works only because the repository has the same version.
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-rc.1");
@@ -34,7 +36,7 @@ async fn released_chart_and_manifest_install_operator() {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
     let registry = format!("{}/kairos", start_registry(&cluster).await);
-    let printed = release(here, &registry);
+    release(here, &registry);
     for name in CONTROLLERS {
         let reference = format!("{registry}/{name}:{VERSION}");
         assert_eq!(pushed_architectures(&reference), ARCHITECTURES);
@@ -47,44 +49,65 @@ async fn released_chart_and_manifest_install_operator() {
         ARCHITECTURES
     );
     let world = World::<NodeOp>::new(&cluster, "release").await;
-    let with_cluster = |mut command: Command, arguments: &str| {
-        command
-            .args(arguments.split(' '))
+    let shell = |commands: &str| {
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-ec", commands])
+            .env("PATH", path_with(here))
+            .env("HOME", here)
             .env("KUBECONFIG", cluster.kubeconfig())
             .current_dir(here.join("files"));
-        block_in_place(|| command.run()).unwrap();
+        block_in_place(|| shell.read()).unwrap()
     };
-    let helm = |arguments: &str| {
-        let arguments = format!("{arguments} --namespace={NAMESPACE} --timeout=3m");
-        with_cluster(chart::helm(here).unwrap(), &arguments);
-    };
-    let kubectl = |arguments: &str| {
-        with_cluster(
-            Command::new(assets::tool(Tool::Kubectl).unwrap()),
-            arguments,
-        );
+    let notes = fs::read_to_string(here.join("files/NOTES.md")).unwrap();
+    let blocks: Vec<&str> = notes
+        .split("```sh\n")
+        .skip(1)
+        .map(|text| text.split_once("\n```").unwrap().0)
+        .collect();
+    let [with_helm, without_helm, plugin] = blocks[..] else {
+        panic!("{notes}")
     };
 
-    let install = printed.lines().find_map(|line| line.strip_prefix("helm "));
-    helm(&format!("{} --wait", install.unwrap()));
+    shell(&format!("{with_helm} --wait --timeout=3m"));
     runs_a_node_op(&world, "by-chart").await;
+    shell(&plugin.replace("sudo ", "").replace("/usr/local/bin", "."));
+    assert!(here.join("files").join(PLUGIN).is_file());
+
+    // The guides work with the published chart, and keep its images.
+    let (set_chart, _) = with_helm.split_once('\n').unwrap();
+    let monitoring = include_str!("../api/chart_cluster/monitoring.yaml");
+    cluster.apply_yaml(monitoring).await.unwrap();
+    symlink(chart::root().join("deploy"), here.join("files/deploy")).unwrap();
+    for command in commands_with_chart() {
+        if command.starts_with("helm template") {
+            let rendered = shell(&format!("{set_chart}\n{command} --plain-http"));
+            assert!(rendered.starts_with("---\n"), "{command}: {rendered:.200}");
+        } else if command.starts_with("helm upgrade") && !command.contains("image.") {
+            let rendered = shell(&format!(
+                "{set_chart}\n{command} --plain-http --dry-run=server"
+            ));
+            let image = format!("{registry}/nodeop-controller:{VERSION}");
+            assert!(rendered.contains(&image), "{command}");
+        }
+    }
+
     // Upgrades from a self-built installation to a release, as in docs/install.md. The self-built
     // images do not exist.
-    let upgrade = format!(
-        "upgrade kairos-operator oci://{registry}/charts/kairos-operator --version={VERSION} \
-         --plain-http --reset-then-reuse-values"
-    );
-    let own = format!("{upgrade} --set=image.registry=own,image.tag=own --namespace={NAMESPACE}");
-    with_cluster(chart::helm(here).unwrap(), &own);
-    helm(&format!(
-        "{upgrade} --set=image.registry={registry},image.tag= --wait"
+    shell(&format!(
+        "{with_helm} --set image.registry=own,image.tag=own"
+    ));
+    shell(&format!(
+        "{with_helm} --set image.registry={registry},image.tag= --wait --timeout=3m"
     ));
     // A plain `--wait` can return before the objects are gone; see the chart's README.
-    helm("uninstall kairos-operator --cascade=foreground --wait=legacy");
+    shell(&format!(
+        "helm uninstall kairos-operator --namespace={NAMESPACE} --cascade=foreground --wait=legacy"
+    ));
 
-    kubectl("apply --filename=install.yaml");
-    kubectl(&format!(
-        "wait deployment --all --for=condition=Available --namespace={NAMESPACE} --timeout=3m"
+    shell(without_helm);
+    shell(&format!(
+        "kubectl wait deployment --all --for=condition=Available -n {NAMESPACE} --timeout=3m"
     ));
     runs_a_node_op(&world, "by-manifest").await;
 }
@@ -146,11 +169,11 @@ async fn start_registry(cluster: &Cluster) -> String {
 }
 
 /// Releases empty images, because a release build takes too long. The files are in `files`.
-/// Returns what the command has printed.
-fn release(directory: &Path, registry: &str) -> String {
-    let write = |name: String| fs::write(directory.join(name), "").unwrap();
+fn release(directory: &Path, registry: &str) {
+    let plugin = tar_gzip(&[(PLUGIN.to_owned(), 0o755, Vec::new())]).unwrap();
     for architecture in ARCHITECTURES {
-        write(format!("kubectl-kairos-linux-{architecture}.tar.gz"));
+        let name = format!("kubectl-kairos-linux-{architecture}.tar.gz");
+        fs::write(directory.join(name), &plugin).unwrap();
     }
     let images = ARCHITECTURES.map(|architecture| {
         let config = ImageConfig {
@@ -163,8 +186,9 @@ fn release(directory: &Path, registry: &str) -> String {
         let path = directory.join(format!("{name}.tar"));
         archive::write_for_all(&images, "localhost/other:tag", &path).unwrap();
     }
-    symlink(assets::tool(Tool::Helm).unwrap(), directory.join("helm")).unwrap();
-    let path = format!("{}:{}", directory.display(), std::env::var("PATH").unwrap());
+    for (tool, name) in [(Tool::Helm, "helm"), (Tool::Kubectl, "kubectl")] {
+        symlink(assets::tool(tool).unwrap(), directory.join(name)).unwrap();
+    }
     let mut xtask = Command::new(operator::binary("xtask").unwrap());
     xtask
         .args(["release", "--push", "--plain-http", "--registry", registry])
@@ -173,11 +197,15 @@ fn release(directory: &Path, registry: &str) -> String {
         .arg(directory)
         .arg("--output")
         .arg(directory.join("files"))
-        .env("PATH", path)
+        .env("PATH", path_with(directory))
         // Under sudo, cargo is not in the PATH.
         .env("CARGO", env!("CARGO"))
         .current_dir(chart::root());
-    block_in_place(|| xtask.read()).unwrap()
+    block_in_place(|| xtask.run()).unwrap();
+}
+
+fn path_with(directory: &Path) -> String {
+    format!("{}:{}", directory.display(), std::env::var("PATH").unwrap())
 }
 
 fn pushed_architectures(reference: &str) -> Vec<String> {

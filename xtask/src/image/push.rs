@@ -75,13 +75,9 @@ impl Connection {
         run(helm, repository, "helm registry login")
     }
 
-    /// Returns the command that installs a chart which [`Self::push_chart`] has pushed.
-    pub(crate) fn install_command(self, repository: &str, chart: &str, version: &str) -> String {
-        let flag = if self.plain_http { " --plain-http" } else { "" };
-        format!(
-            "helm install {chart} oci://{repository}/{chart} --version {version} \
-             --namespace kairos-operator --create-namespace{flag}"
-        )
+    /// Returns what a Helm command needs at its end to reach the registry.
+    pub(crate) fn helm_flag(self) -> &'static str {
+        if self.plain_http { " --plain-http" } else { "" }
     }
 
     fn skopeo(self, archive: &Path, reference: &str) -> Command {

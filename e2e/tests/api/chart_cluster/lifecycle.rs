@@ -161,3 +161,24 @@ async fn chart_installs_beside_applied_crds() {
     ];
     fixture.helm(&install).await.assert_success();
 }
+
+/// A published chart's registry is one of its defaults, which Helm does not reuse.
+#[tokio::test]
+async fn upgrade_without_registry_is_refused() {
+    let fixture = Fixture::new().await;
+    fixture.restricted_namespace().await;
+    let chart = chart::directory();
+    let upgrade = ["upgrade", "-i", "kairos-operator", chart.to_str().unwrap()];
+    let with = |value| [&upgrade[..], &[value]].concat();
+    let first = with("--set=image.registry=first.example");
+    fixture.helm(&first).await.assert_success();
+    let rejected = fixture.helm(&with("--reset-values")).await;
+    assert!(!rejected.succeeded, "{}", rejected.text);
+    assert!(
+        rejected.text.contains("first.example/"),
+        "{}",
+        rejected.text
+    );
+    let second = with("--set=image.registry=second.example");
+    fixture.helm(&second).await.assert_success();
+}

@@ -50,8 +50,13 @@ async fn migrates_from_go_operator_and_back() {
     let chart = stand_in("go-operator");
     let manifests = stand_in("go-operator.yaml");
     let install = format!(
-        "helm install kairos-operator {chart} --namespace kairos-operator --create-namespace\n\
-         (cat {chart}/crds/*.yaml; echo ---; cat {manifests}) > install.yaml\n\
+        "helm install kairos-operator {} --namespace kairos-operator --create-namespace",
+        chart.display()
+    );
+    shell.run("setup", &install).await;
+    assert_is_refused(&shell, "kairos-operator/kairos-operator").await;
+    let install = format!(
+        "(cat {chart}/crds/*.yaml; echo ---; cat {manifests}) > install.yaml\n\
          kubectl apply --server-side --force-conflicts -f install.yaml",
         chart = chart.display(),
         manifests = manifests.display(),
@@ -87,7 +92,10 @@ async fn migrates_from_go_operator_and_back() {
                 " kairos-operator/kairos-operator",
                 &format!(" {}", chart.display()),
             );
-        let installs = commands.contains("helm install kairos-operator charts/");
+        if commands.contains("deployment/operator-kairos-operator") {
+            assert_is_refused(&shell, "operator-system/operator-kairos-operator").await;
+        }
+        let installs = commands.contains("helm install kairos-operator \"$CHART\"");
         if installs {
             is_ready_for_this_operator(&fixture, &shell).await;
         }
@@ -111,6 +119,15 @@ async fn migrates_from_go_operator_and_back() {
     shell.run(FROM_GO_OPERATOR, REMOVE).await;
     assert_only_artifact_is_left(&shell).await;
     shell.run(FROM_GO_OPERATOR, kustomize).await;
+}
+
+/// Over the official chart, these flags would otherwise delete its namespace.
+async fn assert_is_refused(shell: &Shell, deployment: &str) {
+    let install = "! helm upgrade --install kairos-operator \"$CHART\" --namespace kairos-operator \
+                   --create-namespace --take-ownership --force-conflicts";
+    let error = shell.run("check", install).await;
+    assert!(error.contains(deployment), "{error}");
+    assert!(error.contains(FROM_GO_OPERATOR), "{error}");
 }
 
 /// Checks what the steps before the installation promise.

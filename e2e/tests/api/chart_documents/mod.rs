@@ -71,7 +71,7 @@ const OTHER_PAGES: &[&str] = &[
 ];
 /// Commands that would break later commands, or need an operation that has finished: the prefix of
 /// each, and the test that runs it.
-const ELSEWHERE: [(&str, &str); 13] = [
+const ELSEWHERE: [(&str, &str); 10] = [
     (
         "kubectl kairos status kairos --watch",
         "watch_redraws_terminal_and_logs_to_pipe",
@@ -91,18 +91,6 @@ const ELSEWHERE: [(&str, &str); 13] = [
         "chart_installs_beside_applied_crds",
     ),
     (
-        "helm install kairos-operator oci://",
-        "released_chart_and_manifest_install_operator",
-    ),
-    (
-        "helm upgrade kairos-operator oci://",
-        "released_chart_and_manifest_install_operator",
-    ),
-    (
-        "kubectl apply -f install.yaml",
-        "released_chart_and_manifest_install_operator",
-    ),
-    (
         "kubectl apply -k deploy/default",
         "apply_is_repeatable_and_delete_cleans_up",
     ),
@@ -111,7 +99,7 @@ const ELSEWHERE: [(&str, &str); 13] = [
         "kubectl_delete_waits_for_orphaned_drain",
     ),
     (
-        "helm install kairos-operator charts/kairos-operator --namespace kairos-operator \
+        "helm install kairos-operator \"$CHART\" --namespace kairos-operator \
          --create-namespace --take-ownership",
         "foreign_crds_are_adopted_on_request",
     ),
@@ -145,7 +133,9 @@ async fn documented_commands_and_manifests_work() {
     // The Pods of simulated nodes run nothing, so the controllers run as processes.
     let controllers = start(&fixture).await;
     let reboots = tokio::spawn(simulate_reboots(fixture.client.clone()));
-    let mut known = BTreeSet::from([install]);
+    // The chart's README starts with the same command for any chart.
+    let same = install.replace("charts/kairos-operator", "\"$CHART\"");
+    let mut known = BTreeSet::from([install, same]);
     for command in commands_of_notes(&notes) {
         // This upgrade would occupy the nodes that the pages need.
         let is_upgrade = command.starts_with("kubectl kairos upgrade");
@@ -267,6 +257,27 @@ async fn simulate_reboots(client: Client) {
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
+}
+
+/// Returns each Helm command of the guides that names a chart, without its pipe or redirection.
+pub(crate) fn commands_with_chart() -> Vec<String> {
+    PAGES
+        .iter()
+        .chain(OTHER_PAGES)
+        // It installs the images that its reader has just built.
+        .filter(|page| **page != "README.md")
+        .flat_map(|page| read(page))
+        .filter_map(|piece| match piece {
+            Piece::Commands(commands) => Some(commands.replace("\\\n", "")),
+            Piece::Manifest(_) => None,
+        })
+        .flat_map(|commands| -> Vec<String> {
+            let parts = commands.split(['\n', '|', '>']);
+            parts.map(|part| part.trim().to_owned()).collect()
+        })
+        .filter(|command| command.starts_with("helm "))
+        .filter(|command| command.contains("$CHART") || command.contains("charts/"))
+        .collect()
 }
 
 fn read(page: &str) -> Vec<Piece> {
@@ -426,6 +437,15 @@ fn documented_examples_match_deploy() {
 }
 
 #[test]
+fn helm_commands_need_no_clone() {
+    let commands = commands_with_chart();
+    assert!(commands.len() > 10, "{commands:#?}");
+    for command in commands {
+        assert!(command.contains(" \"$CHART\" "), "{command}");
+    }
+}
+
+#[test]
 fn no_page_is_left_out() {
     // Of the pages for contributors, only this one has commands to check.
     let mut found = BTreeSet::from(["docs/contributing/testing.md".to_owned()]);
@@ -454,7 +474,7 @@ fn no_page_is_left_out() {
 
 #[test]
 fn delegated_commands_name_existing_tests() {
-    let mut sources = include_str!("../../nodes/node_release.rs").to_owned();
+    let mut sources = String::new();
     for directory in [
         "api/chart_cluster",
         "api/chart_documents",

@@ -161,6 +161,8 @@ impl Shell {
             ("REAL_XTASK", operator::binary("xtask").unwrap()),
             ("REAL_CARGO", std::env::var_os("CARGO").unwrap().into()),
             ("ROOT", chart::root()),
+            // `node_release` runs the same commands with a published chart.
+            ("CHART", "charts/kairos-operator".into()),
         ];
         Self {
             directory,

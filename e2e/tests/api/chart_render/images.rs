@@ -53,6 +53,7 @@ fn printed() -> BTreeSet<String> {
     let output = Command::new("sh")
         .args(["-c", command])
         .current_dir(chart::root())
+        .env("CHART", "charts/kairos-operator")
         .env("HOME", directory.path())
         .env("PATH", format!("{}:{path}", directory.path().display()))
         .output();

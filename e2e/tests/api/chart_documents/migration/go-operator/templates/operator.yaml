@@ -18,10 +18,10 @@ metadata:
   namespace: {{ .Release.Namespace }}
 spec:
   selector:
-    matchLabels: {app.kubernetes.io/name: kairos-operator}
+    matchLabels: {app.kubernetes.io/name: kairos-operator, app.kubernetes.io/component: operator}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: kairos-operator}
+      labels: {app.kubernetes.io/name: kairos-operator, app.kubernetes.io/component: operator}
     spec:
       serviceAccountName: kairos-operator
       containers:
