@@ -45,25 +45,36 @@ RUN set -eu; \
     rm -r target
 
 FROM scratch AS empty
+ARG KAIROS_OPERATOR_VERSION
+LABEL org.opencontainers.image.description="Part of an independent operator for Kairos." \
+      org.opencontainers.image.licenses=Apache-2.0 \
+      org.opencontainers.image.version=$KAIROS_OPERATOR_VERSION
+COPY LICENSE deploy/licenses/crates.txt deploy/licenses/glibc.txt /licenses/
 USER 65532:65532
 
 FROM empty AS artifact-controller
 COPY --from=build /out/artifact-controller /out/artifact-worker /
 ENTRYPOINT ["/artifact-controller"]
+LABEL org.opencontainers.image.title=artifact-controller
 
 FROM empty AS kubectl-kairos
 COPY --from=build /out/kubectl-kairos /
 ENTRYPOINT ["/kubectl-kairos"]
+LABEL org.opencontainers.image.title=kubectl-kairos
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /usr/share/doc/ca-certificates/copyright /licenses/ca-certificates.txt
 
 FROM empty AS node-labeller
 COPY --from=build /out/node-labeller /out/node-labeller-detect /
 ENTRYPOINT ["/node-labeller"]
+LABEL org.opencontainers.image.title=node-labeller
 
 FROM empty AS nodeop-controller
 COPY --from=build /out/nodeop-controller /out/node-agent /
 ENTRYPOINT ["/nodeop-controller"]
+LABEL org.opencontainers.image.title=nodeop-controller
 
 FROM empty AS upgrade-controller
 COPY --from=build /out/upgrade-controller /
 ENTRYPOINT ["/upgrade-controller"]
+LABEL org.opencontainers.image.title=upgrade-controller

@@ -61,7 +61,8 @@ jobs:
           target="${machine%:*}-apple-darwin"
           rustup target add "$target"
           cargo auditable build --release --locked --package kubectl-kairos --target "$target"
-          tar -czf "plugin/kubectl-kairos-darwin-${machine#*:}.tar.gz" LICENSE -C "target/$target/release" kubectl-kairos
+          tar -czf "plugin/kubectl-kairos-darwin-${machine#*:}.tar.gz" LICENSE \
+            -C "$PWD/deploy/licenses" crates.txt -C "$PWD/target/$target/release" kubectl-kairos
         done
     - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
       with:

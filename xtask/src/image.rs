@@ -19,6 +19,7 @@ use anyhow::Context;
 use oci_image::{Blobs, Compression, Image, ImageConfig, archive, digest};
 
 use crate::{
+    licenses::{self, CRATES, GLIBC, OWN},
     plugin,
     workspace::{AGENT, PLUGIN, Workspace},
 };
@@ -281,7 +282,7 @@ fn pack(
                 compression: Compression::Gzip,
                 ..ImageConfig::default()
             };
-            by_platform.push(image(&contents, config, binaries)?);
+            by_platform.push(image(workspace, &contents, config, binaries)?);
         }
         let name = names.reference(&contents.name);
         let path = directory.join(format!("{}.tar", contents.name));
@@ -304,14 +305,22 @@ fn pack(
 }
 
 /// Returns the image with these contents. `directory` contains the binaries.
-fn image(contents: &Contents, config: ImageConfig, directory: &Path) -> anyhow::Result<Blobs> {
+fn image(
+    workspace: &Workspace,
+    contents: &Contents,
+    config: ImageConfig,
+    directory: &Path,
+) -> anyhow::Result<Blobs> {
     let paths: Vec<(&str, PathBuf)> = contents
         .binaries
         .iter()
         .map(|binary| (&**binary, directory.join(binary)))
         .collect();
     let binaries: Vec<(&str, &Path)> = paths.iter().map(|(name, path)| (*name, &**path)).collect();
-    let mut image = Image::from_binaries(config, &binaries)?;
+    let mut image = Image::from_binaries(config, &binaries)?.directory("licenses", 0o755)?;
+    for (path, mode, content) in licenses::entries(workspace, "licenses/", &[OWN, CRATES, GLIBC])? {
+        image = image.file(&path, mode, &content)?;
+    }
     // Only the plugin connects to registries.
     if contents.name == PLUGIN {
         image = image.ca_certificates()?;
@@ -371,6 +380,7 @@ mod tests {
 
     #[test]
     fn archive_is_reproducible() {
+        let workspace = Workspace::load().unwrap();
         // Each call writes the binaries at another time and into another directory.
         let make = || {
             let directory = directory();
@@ -379,7 +389,7 @@ mod tests {
                 compression: Compression::Gzip,
                 ..ImageConfig::default()
             };
-            let blobs = image(&contents(), config, directory.path()).unwrap();
+            let blobs = image(&workspace, &contents(), config, directory.path()).unwrap();
             let path = directory.path().join("carrot.tar");
             archive::write(&blobs, "localhost/carrot:1.2.3", &path).unwrap();
             fs::read(path).unwrap()
@@ -459,7 +469,14 @@ mod tests {
                 let mut layer = String::new();
                 let mut decoder = flate2::read::GzDecoder::new(&*blobs.layer);
                 decoder.read_to_string(&mut layer).unwrap();
-                assert!(layer.contains(cpu), "{}", image.name);
+                for part in [
+                    cpu,
+                    "licenses/LICENSE",
+                    "Used by: kube\n",
+                    "GNU LESSER GENERAL",
+                ] {
+                    assert!(layer.contains(part), "{}: {part}", image.name);
+                }
                 assert_eq!(
                     layer.contains("BEGIN CERTIFICATE"),
                     image.name.contains(PLUGIN)
@@ -483,7 +500,9 @@ mod tests {
                 sources.join(" ")
             );
             assert!(containerfile.contains(&stage), "{stage}");
+            assert!(containerfile.contains(&format!("image.title={name}\n")));
         }
+        assert!(containerfile.contains(&format!("COPY {OWN} {CRATES} {GLIBC} /licenses/\n")));
         let (_, channel) = include_str!("../../rust-toolchain.toml")
             .split_once("channel = \"")
             .unwrap();

@@ -10,6 +10,7 @@ mod docs;
 mod generate;
 mod image;
 mod inputs;
+mod licenses;
 mod links;
 mod mutants;
 mod output;
@@ -44,6 +45,8 @@ enum Command {
     Tidy(tidy::Arguments),
     Test(test::Arguments),
     Deny(deny::Arguments),
+    /// Collect the licenses of the crates, which the images and the plugin carry.
+    Licenses,
     Image(image::Arguments),
     Release(release::Arguments),
     Arm64(arm64::Arguments),
@@ -80,6 +83,7 @@ fn run(command: &Command) -> anyhow::Result<ExitCode> {
         Command::Tidy(arguments) => tidy::run(&workspace()?, arguments),
         Command::Test(arguments) => test::run(&workspace()?, arguments),
         Command::Deny(arguments) => deny::run(&workspace()?, arguments),
+        Command::Licenses => licenses::run(&workspace()?),
         Command::Image(arguments) => image::run(&workspace()?, arguments),
         Command::Release(arguments) => release::run(&workspace()?, arguments),
         Command::Arm64(arguments) => arm64::run(&workspace()?, arguments),

@@ -59,7 +59,7 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let binary = workspace.cargo_tool("cargo-mutants", VERSION)?;
+    let binary = workspace.cargo_tool("cargo-mutants", VERSION, &[])?;
     let all = list(workspace, &binary, "0/1")?;
     let mutants = match arguments.shard {
         Some(shard) => list(workspace, &binary, &format!("{shard}/{}", arguments.shards))?,

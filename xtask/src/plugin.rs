@@ -6,7 +6,10 @@ use anyhow::Context;
 use oci_image::{hex_digest, tar_gzip};
 use serde_json::json;
 
-use crate::workspace::{PLUGIN, Workspace};
+use crate::{
+    licenses::{self, CRATES, OWN},
+    workspace::{PLUGIN, Workspace},
+};
 
 /// The manifest for krew. Its name is the name of the plugin, as users type it after `kubectl`.
 pub(crate) const KREW: &str = "kairos.yaml";
@@ -18,16 +21,10 @@ pub(crate) fn pack(
     architecture: &str,
     directory: &Path,
 ) -> anyhow::Result<()> {
-    let read =
-        |path: &Path| fs::read(path).with_context(|| format!("failed to read {}", path.display()));
-    let files = [
-        (PLUGIN.to_owned(), 0o755, read(binary)?),
-        (
-            "LICENSE".to_owned(),
-            0o644,
-            read(&workspace.root.join("LICENSE"))?,
-        ),
-    ];
+    let content =
+        fs::read(binary).with_context(|| format!("failed to read {}", binary.display()))?;
+    let mut files = licenses::entries(workspace, "", &[OWN, CRATES])?;
+    files.push((PLUGIN.to_owned(), 0o755, content));
     let path = directory.join(archive_name(architecture));
     fs::write(&path, tar_gzip(&files)?)
         .with_context(|| format!("failed to write {}", path.display()))

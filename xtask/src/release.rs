@@ -14,6 +14,7 @@ use serde_json::json;
 
 use crate::{
     image::{self, Names, push},
+    licenses,
     plugin::{self, KREW},
     workspace::{PLUGIN, Workspace},
 };
@@ -279,8 +280,8 @@ fn charts(files: &[String]) -> impl Iterator<Item = &str> {
         .filter(|name| !name.contains('/'))
 }
 
-/// Packs a chart as `helm package` does: its files below a directory with its name. Sets the
-/// registry of this release in its values, and its version.
+/// Packs a chart as `helm package` does: its files below a directory with its name. Adds the
+/// license, and sets the registry and the version of this release.
 fn package(
     workspace: &Workspace,
     chart: &str,
@@ -288,7 +289,7 @@ fn package(
     arguments: &Arguments,
 ) -> anyhow::Result<Vec<u8>> {
     let directory = format!("{CHARTS}{chart}/");
-    let contents = files
+    let mut contents = files
         .iter()
         .filter(|path| path.starts_with(&directory))
         .map(|path| {
@@ -304,6 +305,11 @@ fn package(
             Ok((path[CHARTS.len()..].to_owned(), 0o644, content))
         })
         .collect::<anyhow::Result<Vec<_>>>()?;
+    contents.extend(licenses::entries(
+        workspace,
+        &format!("{chart}/"),
+        &[licenses::OWN],
+    )?);
     tar_gzip(&contents)
 }
 
@@ -565,6 +571,7 @@ mod tests {
         .map(str::to_owned);
         fs::write(root.join(&files[0]), "name: carrot\nversion: 1.2.3\n").unwrap();
         fs::write(root.join(&files[1]), "kind: Bed\n").unwrap();
+        fs::write(root.join("LICENSE"), "").unwrap();
         assert_eq!(charts(&files).collect::<Vec<_>>(), ["carrot"]);
         let package_of = |tag| {
             let arguments = arguments(tag, root, root);
@@ -575,6 +582,7 @@ mod tests {
             .read_to_string(&mut unpacked)
             .unwrap();
         assert!(unpacked.contains("carrot/templates/bed.yaml") && !unpacked.contains("charts/"));
+        assert!(unpacked.contains("carrot/LICENSE"));
         assert!(
             package_of("v1.2.4")
                 .unwrap_err()

@@ -65,12 +65,18 @@ impl Workspace {
 
     /// Returns the path of a binary from crates.io, which is built once below cargo's directory. A
     /// debug build takes half the time of a release build, and is fast enough for our tools.
-    pub(crate) fn cargo_tool(&self, name: &str, version: &str) -> anyhow::Result<PathBuf> {
+    pub(crate) fn cargo_tool(
+        &self,
+        name: &str,
+        version: &str,
+        features: &[&str],
+    ) -> anyhow::Result<PathBuf> {
         let root = cargo_home()?.join(format!("tools/{name}-{version}"));
         let binary = root.join("bin").join(name);
         if !binary.is_file() {
             let mut install = self.cargo(["install", name, "--locked", "--debug"]);
             install
+                .args(features.iter().flat_map(|feature| ["--features", feature]))
                 .args(["--version", version, "--root"])
                 .arg(&root)
                 .env("CARGO_TARGET_DIR", self.target_directory.join("tools"));

@@ -31,7 +31,7 @@ pub(crate) fn release<'a>(
     // With an explicit target, the flags apply only to our binaries. Derive macros are libraries
     // that the compiler loads, so they cannot be static.
     let directory = workspace.target_directory.join("static");
-    let auditable = workspace.cargo_tool("cargo-auditable", AUDITABLE_VERSION)?;
+    let auditable = workspace.cargo_tool("cargo-auditable", AUDITABLE_VERSION, &[])?;
     let mut build = workspace.command(auditable);
     build
         // A compiler that was not installed by rustup may be a release behind.
