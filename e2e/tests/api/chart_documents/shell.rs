@@ -81,6 +81,9 @@ case "$*" in
 esac
 "#;
 
+/// Stands in for `kind load image-archive FILE`.
+const KIND: &str = "#!/bin/sh\ntest -f \"$3\"\n";
+
 /// The images that `cargo xtask image` builds.
 const IMAGES: [&str; 5] = [
     "artifact-controller",
@@ -139,6 +142,7 @@ impl Shell {
             ("skopeo", SKOPEO),
             ("auroraboot", AURORABOOT),
             ("docker", DOCKER),
+            ("kind", KIND),
             ("sudo", SUDO),
             ("ssh", SSH),
             ("scp", SSH),
