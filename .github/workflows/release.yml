@@ -44,6 +44,26 @@ jobs:
         name: images-${{ matrix.architecture }}
         path: images
         if-no-files-found: error
+  linux-plugin:
+    strategy:
+      matrix:
+        machine: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.machine }}
+    # The plugin needs no newer glibc than that of the system which links it.
+    container: rust:1.95.0-bookworm
+    timeout-minutes: 45
+    permissions:
+      contents: read
+    steps:
+    - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      with:
+        persist-credentials: false
+    - run: cargo xtask plugin --check-glibc --output plugin --tag "${GITHUB_REF_NAME#v}"
+    - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+      with:
+        name: plugin-${{ matrix.machine }}
+        path: plugin
+        if-no-files-found: error
   macos:
     runs-on: macos-15
     timeout-minutes: 45
@@ -79,7 +99,7 @@ jobs:
     permissions:
       contents: read
   release:
-    needs: [images, macos, test]
+    needs: [images, linux-plugin, macos, test]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -109,6 +129,8 @@ jobs:
     - run: |
         cargo xtask release --tag "$GITHUB_REF_NAME" --output release --push \
           --images images/images-amd64 --images images/images-arm64 \
+          --plugin images/plugin-ubuntu-24.04/kubectl-kairos-linux-amd64.tar.gz \
+          --plugin images/plugin-ubuntu-24.04-arm/kubectl-kairos-linux-arm64.tar.gz \
           --plugin images/plugin/kubectl-kairos-darwin-arm64.tar.gz \
           --plugin images/plugin/kubectl-kairos-darwin-amd64.tar.gz
     - uses: actions/attest-build-provenance@a2bbfa25375fe432b6a289bc6b6cd05ecd0c4c32 # v4.1.0

@@ -57,6 +57,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     let binaries = image::released_binaries(
         workspace,
         image::Platform::native()?,
+        image::Linking::Static,
         env!("CARGO_PKG_VERSION"),
         selection,
     )?;

@@ -20,11 +20,10 @@ use oci_image::{Blobs, Compression, Image, ImageConfig, archive, digest};
 
 use crate::{
     licenses::{self, CRATES, GLIBC, OWN},
-    plugin,
     workspace::{AGENT, PLUGIN, Workspace},
 };
 
-pub(crate) use binaries::{STATIC, release as released_binaries};
+pub(crate) use binaries::{Linking, STATIC, release as released_binaries};
 use contents::Contents;
 pub(crate) use contents::names;
 pub(crate) use k3s::{manifest, write as write_k3s_bundle};
@@ -34,7 +33,7 @@ pub(crate) use platform::Platform;
 /// controller can start there.
 const MAX_IMAGE_BYTES: usize = 10 * 1000 * 1000;
 
-/// Build the images of the controllers and the kubectl plugin as OCI archives, and the plugin.
+/// Build the images of the controllers and the kubectl plugin as OCI archives.
 ///
 /// `docker load`, `podman load`, `ctr images import`, `kind load image-archive` and
 /// `skopeo copy oci-archive:FILE …` read the archives. For several platforms, each holds an index.
@@ -221,7 +220,7 @@ pub(crate) fn archives(workspace: &Workspace, directory: &Path) -> Vec<(String, 
         .collect()
 }
 
-/// Builds the binaries of the images and the plugin, and returns their directory for each platform.
+/// Builds the binaries of the images, and returns their directory for each platform.
 fn compile(
     workspace: &Workspace,
     platforms: &[Platform],
@@ -239,7 +238,7 @@ fn compile(
         .collect()
 }
 
-/// Builds the binaries of the images and the plugin for one platform, and returns their directory.
+/// Builds the binaries of the images for one platform, and returns their directory.
 pub(crate) fn compile_for(
     workspace: &Workspace,
     platform: Platform,
@@ -253,11 +252,11 @@ pub(crate) fn compile_for(
         .flat_map(|package| ["--package", package])
         .chain(["--bins"])
         .collect();
-    binaries::release(workspace, platform, version, selection)
+    binaries::release(workspace, platform, Linking::Static, version, selection)
 }
 
-/// Writes the archive of each image into `directory`, and the plugin for each platform. `binaries`
-/// contains the directory of each platform's binaries.
+/// Writes the archive of each image into `directory`. `binaries` contains the directory of each
+/// platform's binaries.
 fn pack(
     workspace: &Workspace,
     binaries: &[(Platform, PathBuf)],
@@ -267,10 +266,6 @@ fn pack(
 ) -> anyhow::Result<Vec<BuiltImage>> {
     fs::create_dir_all(directory)
         .with_context(|| format!("failed to create {}", directory.display()))?;
-    for (platform, binaries) in binaries {
-        let architecture = platform.architecture();
-        plugin::pack(workspace, &binaries.join(PLUGIN), architecture, directory)?;
-    }
     let revision = workspace.revision()?;
     let mut built = Vec::new();
     for contents in contents::for_workspace(workspace) {

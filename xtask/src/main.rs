@@ -48,6 +48,7 @@ enum Command {
     /// Collect the licenses of the crates, which the images and the plugin carry.
     Licenses,
     Image(image::Arguments),
+    Plugin(plugin::Arguments),
     Release(release::Arguments),
     Arm64(arm64::Arguments),
     /// Build the node agent as a static binary, which tests with real nodes put into an image.
@@ -85,6 +86,7 @@ fn run(command: &Command) -> anyhow::Result<ExitCode> {
         Command::Deny(arguments) => deny::run(&workspace()?, arguments),
         Command::Licenses => licenses::run(&workspace()?),
         Command::Image(arguments) => image::run(&workspace()?, arguments),
+        Command::Plugin(arguments) => plugin::run(&workspace()?, arguments),
         Command::Release(arguments) => release::run(&workspace()?, arguments),
         Command::Arm64(arguments) => arm64::run(&workspace()?, arguments),
         Command::Agent => agent::run(&workspace()?),

@@ -1,33 +1,85 @@
-//! The kubectl plugin in a release: an archive for each architecture, and the manifest for krew.
+//! `cargo xtask plugin`: builds the archive of the kubectl plugin. A release also has a manifest
+//! for krew, which lists the archives of all platforms.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use oci_image::{hex_digest, tar_gzip};
 use serde_json::json;
 
 use crate::{
+    image::{Linking, Platform, released_binaries},
     licenses::{self, CRATES, OWN},
     workspace::{PLUGIN, Workspace},
 };
 
 /// The manifest for krew. Its name is the name of the plugin, as users type it after `kubectl`.
 pub(crate) const KREW: &str = "kairos.yaml";
+/// The minor version of the oldest glibc on which docs/install.md says that the plugin runs.
+const OLDEST_GLIBC: u32 = 34;
 
-/// Packs the binary into the directory with the images for the same architecture.
-pub(crate) fn pack(
-    workspace: &Workspace,
-    binary: &Path,
-    architecture: &str,
-    directory: &Path,
-) -> anyhow::Result<()> {
-    let content =
-        fs::read(binary).with_context(|| format!("failed to read {}", binary.display()))?;
+/// Build the archive of the kubectl plugin for Linux on this machine's architecture.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// The version that the plugin reports.
+    #[arg(long, default_value = env!("CARGO_PKG_VERSION"))]
+    tag: String,
+    /// The directory for the archive.
+    #[arg(long, value_name = "DIRECTORY", default_value = "target/plugin")]
+    output: PathBuf,
+    /// Fail unless the plugin runs with glibc 2.34, as a release must. Build on Debian 12 for that.
+    #[arg(long)]
+    check_glibc: bool,
+}
+
+pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let (archive, glibc) = build(workspace, &arguments.tag)?;
+    ensure!(
+        !arguments.check_glibc || glibc <= OLDEST_GLIBC,
+        "the plugin needs glibc 2.{glibc} instead of 2.{OLDEST_GLIBC}; build it on Debian 12"
+    );
+    let path = arguments.output.join(archive.name);
+    fs::create_dir_all(&arguments.output)
+        .and_then(|()| fs::write(&path, archive.content))
+        .with_context(|| format!("failed to write {}", path.display()))?;
+    println!("wrote {}, which needs glibc 2.{glibc}", path.display());
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Builds the plugin for this machine. Returns it with the minor version of the glibc that it
+/// needs.
+pub(crate) fn build(workspace: &Workspace, version: &str) -> anyhow::Result<(Archive, u32)> {
+    let platform = Platform::native()?;
+    let selection = ["--package", PLUGIN];
+    let path =
+        released_binaries(workspace, platform, Linking::Dynamic, version, selection)?.join(PLUGIN);
+    let binary = fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
+    let glibc = needed_glibc(&binary).context("the plugin is not linked with a shared glibc")?;
+    Ok((pack(workspace, binary, platform.architecture())?, glibc))
+}
+
+/// Returns the highest minor version among a binary's symbol versions, such as `GLIBC_2.34`.
+fn needed_glibc(binary: &[u8]) -> Option<u32> {
+    binary
+        .split(|&byte| byte == 0)
+        .filter_map(|text| str::from_utf8(text.strip_prefix(b"GLIBC_2.")?).ok())
+        .filter_map(|version| version.split('.').next()?.parse().ok())
+        .max()
+}
+
+fn pack(workspace: &Workspace, binary: Vec<u8>, architecture: &str) -> anyhow::Result<Archive> {
     let mut files = licenses::entries(workspace, "", &[OWN, CRATES])?;
-    files.push((PLUGIN.to_owned(), 0o755, content));
-    let path = directory.join(archive_name(architecture));
-    fs::write(&path, tar_gzip(&files)?)
-        .with_context(|| format!("failed to write {}", path.display()))
+    files.push((PLUGIN.to_owned(), 0o755, binary));
+    Ok(Archive {
+        system: "linux".to_owned(),
+        architecture: architecture.to_owned(),
+        name: archive_name(architecture),
+        content: tar_gzip(&files)?,
+    })
 }
 
 /// Returns the name of the archive for Linux on this architecture.
@@ -42,11 +94,6 @@ pub(crate) struct Archive {
     pub(crate) architecture: String,
     pub(crate) name: String,
     pub(crate) content: Vec<u8>,
-}
-
-/// Reads the archive that [`pack`] has written into a directory of images.
-pub(crate) fn archive(directory: &Path, architecture: &str) -> anyhow::Result<Archive> {
-    read(&directory.join(archive_name(architecture)))
 }
 
 /// Reads an archive. Its name identifies its platform.
@@ -102,12 +149,30 @@ mod tests {
     use super::*;
 
     #[test]
+    fn archive_has_binary_and_licenses() {
+        let archive = pack(&Workspace::load().unwrap(), Vec::new(), "amd64").unwrap();
+        let mut tar = tar::Archive::new(flate2::read::GzDecoder::new(&*archive.content));
+        let names: Vec<PathBuf> = tar
+            .entries()
+            .unwrap()
+            .map(|entry| entry.unwrap().path().unwrap().into_owned())
+            .collect();
+        assert_eq!(names, ["LICENSE", "crates.txt", PLUGIN].map(PathBuf::from));
+    }
+
+    #[test]
+    fn newest_symbol_version_decides_glibc() {
+        // The versions as they appear in the string table of an ELF file.
+        let table = b"libc.so.6\0GLIBC_2.2.5\0GLIBC_2.34\0GLIBC_2.9\0GCC_4.2.0\0";
+        assert_eq!(needed_glibc(table), Some(34));
+        assert_eq!(needed_glibc(b"GLIBC_TUNABLES\0"), None);
+    }
+
+    #[test]
     fn krew_manifest_has_platforms_and_checksums() {
         let workspace = Workspace::load().unwrap();
         let directory = tempfile::tempdir().unwrap();
-        let binary = workspace.root.join("LICENSE");
-        pack(&workspace, &binary, "amd64", directory.path()).unwrap();
-        let linux = archive(directory.path(), "amd64").unwrap();
+        let linux = pack(&workspace, Vec::new(), "amd64").unwrap();
         let path = directory.path().join("kubectl-kairos-darwin-arm64.tar.gz");
         fs::write(&path, "binary").unwrap();
         let archives = [linux, read(&path).unwrap()];

@@ -1,7 +1,6 @@
 //! `cargo xtask release`: writes the files of a release into one directory.
 
 use std::{
-    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     process::ExitCode,
@@ -35,8 +34,8 @@ pub(crate) struct Arguments {
     /// Without it, the images are made now, for the architecture of this machine.
     #[arg(long, value_name = "DIRECTORY")]
     images: Vec<PathBuf>,
-    /// An archive of the kubectl plugin for another system, such as
-    /// kubectl-kairos-darwin-arm64.tar.gz. Repeat it for each system and architecture.
+    /// An archive of the kubectl plugin, such as kubectl-kairos-darwin-arm64.tar.gz. Repeat it for
+    /// each platform. Without it, the plugin is built now, for this machine.
     #[arg(long, value_name = "FILE")]
     plugin: Vec<PathBuf>,
     /// Prefix of each image name.
@@ -94,9 +93,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     fs::create_dir_all(output).with_context(|| format!("failed to create {}", output.display()))?;
     remove_previous_release(output)?;
     let mut digests = Vec::new();
-    let mut sources = BTreeSet::new();
     for (name, _) in &images {
-        let digest = join(name, &names, arguments, &mut sources)?;
+        let digest = join(name, &names, arguments)?;
         let hex = digest.trim_start_matches("sha256:");
         // In the format of SHA256SUMS, from which the provenance of images is made.
         digests.push(format!("{hex}  {}/{name}\n", arguments.registry));
@@ -109,7 +107,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     image::write_k3s_bundle(workspace, joined.clone(), &names, output)?;
     let manifest = image::manifest(workspace, &names)?;
     write(output, "install.yaml", manifest.as_bytes())?;
-    add_plugin(arguments, &sources)?;
+    add_plugin(workspace, arguments, &names)?;
     let files = workspace.files()?;
     write(output, "crds.yaml", crds(workspace, &files)?.as_bytes())?;
     let chart_file = |chart| format!("{chart}-{}.tgz", names.tag);
@@ -166,10 +164,11 @@ fn remove_previous_release(directory: &Path) -> anyhow::Result<()> {
 }
 
 /// Copies the kubectl plugin for all systems and architectures, and writes the manifest for krew.
-fn add_plugin(arguments: &Arguments, sources: &BTreeSet<(String, PathBuf)>) -> anyhow::Result<()> {
+fn add_plugin(workspace: &Workspace, arguments: &Arguments, names: &Names) -> anyhow::Result<()> {
     let mut archives = Vec::new();
-    for (architecture, directory) in sources {
-        archives.push(plugin::archive(directory, architecture)?);
+    if arguments.plugin.is_empty() {
+        let (archive, _) = plugin::build(workspace, &names.tag)?;
+        archives.push(archive);
     }
     for path in &arguments.plugin {
         archives.push(plugin::read(path)?);
@@ -181,21 +180,11 @@ fn add_plugin(arguments: &Arguments, sources: &BTreeSet<(String, PathBuf)>) -> a
     write(&arguments.output, KREW, text.as_bytes())
 }
 
-/// Combines a controller's images for all architectures into an index. Adds each architecture
-/// with its directory to `sources`, and returns the digest of the index.
-fn join(
-    name: &str,
-    names: &Names,
-    arguments: &Arguments,
-    sources: &mut BTreeSet<(String, PathBuf)>,
-) -> anyhow::Result<String> {
+/// Combines a controller's images for all architectures into an index, and returns its digest.
+fn join(name: &str, names: &Names, arguments: &Arguments) -> anyhow::Result<String> {
     let mut images = Vec::new();
     for directory in &arguments.images {
-        for image in archive::read(&directory.join(format!("{name}.tar")))? {
-            let architecture = image.architecture()?;
-            sources.insert((architecture, directory.clone()));
-            images.push(image);
-        }
+        images.extend(archive::read(&directory.join(format!("{name}.tar")))?);
     }
     let path = arguments.output.join(format!("{name}.oci.tar"));
     archive::write_for_all(&images, &names.reference(name), &path)
@@ -394,8 +383,6 @@ mod tests {
             let path = directory.path().join(format!("{name}.tar"));
             archive::write(&image.unwrap().finish().unwrap(), "localhost/x:1", &path).unwrap();
         }
-        let binary = workspace.root.join("LICENSE");
-        plugin::pack(workspace, &binary, "amd64", directory.path()).unwrap();
         directory
     }
 
@@ -421,9 +408,11 @@ mod tests {
         let tag = format!("v{}", workspace.packages[0].version);
         let mut arguments = arguments(&tag, images.path(), output.path());
         let directory = tempfile::tempdir().unwrap();
-        let foreign = directory.path().join("kubectl-kairos-linux-arm64.tar.gz");
-        fs::write(&foreign, "binary").unwrap();
-        arguments.plugin.push(foreign);
+        for architecture in ["amd64", "arm64"] {
+            let archive = directory.path().join(plugin::archive_name(architecture));
+            fs::write(&archive, "binary").unwrap();
+            arguments.plugin.push(archive);
+        }
         // Leftovers from a previous release.
         fs::write(output.path().join("previous.tgz"), "").unwrap();
         fs::write(output.path().join("SHA256SUMS"), "0  previous.tgz\n").unwrap();

@@ -171,10 +171,8 @@ async fn start_registry(cluster: &Cluster) -> String {
 /// Releases empty images, because a release build takes too long. The files are in `files`.
 fn release(directory: &Path, registry: &str) {
     let plugin = tar_gzip(&[(PLUGIN.to_owned(), 0o755, Vec::new())]).unwrap();
-    for architecture in ARCHITECTURES {
-        let name = format!("kubectl-kairos-linux-{architecture}.tar.gz");
-        fs::write(directory.join(name), &plugin).unwrap();
-    }
+    let plugin_path = directory.join("kubectl-kairos-linux-amd64.tar.gz");
+    fs::write(&plugin_path, plugin).unwrap();
     let images = ARCHITECTURES.map(|architecture| {
         let config = ImageConfig {
             architecture: Some(architecture),
@@ -195,6 +193,8 @@ fn release(directory: &Path, registry: &str) {
         .arg(format!("--tag=v{VERSION}"))
         .arg("--images")
         .arg(directory)
+        .arg("--plugin")
+        .arg(plugin_path)
         .arg("--output")
         .arg(directory.join("files"))
         .env("PATH", path_with(directory))

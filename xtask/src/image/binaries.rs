@@ -1,4 +1,4 @@
-//! Builds statically linked binaries, which run in images without libraries.
+//! Builds the binaries that a release contains.
 
 use std::{
     fs,
@@ -19,18 +19,32 @@ pub(super) const AUDITABLE_VERSION: &str = "0.7.7";
 /// Separator of the flags in the variable that cargo reads.
 const SEPARATOR: &str = "\u{1f}";
 
+/// How a binary gets its C library.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Linking {
+    /// For images, which have no libraries.
+    Static,
+    /// For a user's machine. To resolve a host name, glibc loads the modules that the machine's
+    /// nsswitch.conf names, and a static glibc crashes in those of another version.
+    Dynamic,
+}
+
 /// Builds binaries in release mode and returns their directory. `selection` contains the arguments
 /// with which cargo selects them, and `version` is what they report.
 pub(crate) fn release<'a>(
     workspace: &Workspace,
     platform: Platform,
+    linking: Linking,
     version: &str,
     selection: impl IntoIterator<Item = &'a str>,
 ) -> anyhow::Result<PathBuf> {
     let target = platform.target();
     // With an explicit target, the flags apply only to our binaries. Derive macros are libraries
     // that the compiler loads, so they cannot be static.
-    let directory = workspace.target_directory.join("static");
+    let directory = workspace.target_directory.join(match linking {
+        Linking::Static => "static",
+        Linking::Dynamic => "dynamic",
+    });
     let auditable = workspace.cargo_tool("cargo-auditable", AUDITABLE_VERSION, &[])?;
     let mut build = workspace.command(auditable);
     build
@@ -49,7 +63,7 @@ pub(crate) fn release<'a>(
         .env(platform.cargo_variable("LINKER"), platform.linker())
         .env(
             "CARGO_ENCODED_RUSTFLAGS",
-            flags(&workspace.root, &cargo_home()?)?.join(SEPARATOR),
+            flags(linking, &workspace.root, &cargo_home()?)?.join(SEPARATOR),
         );
     let what = format!("compiling for linux/{}", platform.architecture());
     ensure!(
@@ -66,9 +80,9 @@ pub(super) fn release_seconds() -> u64 {
     RELEASE_CPU_MINUTES * 60 / cores as u64
 }
 
-/// Returns flags for static binaries that contain no path of this machine, so that all machines
-/// build the same bytes.
-fn flags(root: &Path, cargo_home: &Path) -> anyhow::Result<Vec<String>> {
+/// Returns flags for binaries that contain no path of this machine, so that all machines build the
+/// same bytes.
+fn flags(linking: Linking, root: &Path, cargo_home: &Path) -> anyhow::Result<Vec<String>> {
     let mut paths = vec![
         (root.to_owned(), "/kairos-operator"),
         (cargo_home.to_owned(), "/cargo"),
@@ -84,9 +98,13 @@ fn flags(root: &Path, cargo_home: &Path) -> anyhow::Result<Vec<String>> {
     let remaps = paths
         .into_iter()
         .map(|(from, to)| format!("--remap-path-prefix={}={to}", from.display()));
-    Ok(STATIC
-        .map(str::to_owned)
-        .into_iter()
+    let link_flags = match linking {
+        Linking::Static => &STATIC[..],
+        Linking::Dynamic => &[],
+    };
+    Ok(link_flags
+        .iter()
+        .map(ToString::to_string)
         .chain(remaps)
         .collect())
 }
@@ -99,7 +117,7 @@ mod tests {
     fn flags_cover_machine_specific_directories() {
         let directory = tempfile::tempdir().unwrap();
         fs::create_dir_all(directory.path().join("registry/src/mirror-123")).unwrap();
-        let flags = flags(Path::new("/barn"), directory.path()).unwrap();
+        let flags = flags(Linking::Static, Path::new("/barn"), directory.path()).unwrap();
         let home = directory.path().display();
         assert_eq!(
             flags,
