@@ -37,7 +37,10 @@ fn missing_tools_skip_suites() {
         ("apt-get dpkg-deb", "packages are missing"),
     ] {
         let bin = tempfile::tempdir().unwrap();
-        for name in installed.split(' ').chain(["git", "cc", "grep", "mke2fs"]) {
+        for name in installed
+            .split(' ')
+            .chain(["git", "cc", "grep", "mke2fs", "rsync"])
+        {
             fs::write(bin.path().join(name), "").unwrap();
         }
         write_script(&bin.path().join("cargo"), CARGO);
