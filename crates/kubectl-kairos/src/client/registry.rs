@@ -60,6 +60,11 @@ impl Registry {
             });
         }
         // Fails only if a provider is already installed.
+        #[expect(
+            deprecated,
+            reason = "ring has no post-quantum algorithms, but kube uses it too, and aws-lc would \
+                      add a large C library"
+        )]
         let provider = rustls::crypto::ring::default_provider();
         provider.install_default().ok();
         let prefix = prefix.trim_end_matches('/');
