@@ -121,12 +121,34 @@ async fn migrates_from_go_operator_and_back() {
     shell.run(FROM_GO_OPERATOR, kustomize).await;
 }
 
+#[tokio::test]
+async fn go_operator_is_found_elsewhere_and_without_deployment() {
+    let fixture = Fixture::new().await;
+    let shell = Shell::new(&fixture);
+    let chart = stand_in("go-operator");
+    let install = |namespace| {
+        let chart = chart.display();
+        format!("helm install kairos-operator {chart} --namespace {namespace} --create-namespace")
+    };
+    shell.run("setup", &install("kairos-system")).await;
+    assert_is_refused(&shell, "kairos-system/kairos-operator").await;
+    shell.run("setup", &install("kairos-operator")).await;
+    let delete = "kubectl delete deployments --all --all-namespaces";
+    shell.run("setup", delete).await;
+    assert_is_refused(&shell, "namespace kairos-operator").await;
+    // Helm does not delete a namespace with this annotation.
+    let keep = "kubectl annotate namespace kairos-operator helm.sh/resource-policy=keep\n\
+                helm upgrade kairos-operator \"$CHART\" --namespace kairos-operator \
+                --take-ownership --dry-run=server";
+    shell.run("check", keep).await;
+}
+
 /// Over the official chart, these flags would otherwise delete its namespace.
-async fn assert_is_refused(shell: &Shell, deployment: &str) {
+async fn assert_is_refused(shell: &Shell, object: &str) {
     let install = "! helm upgrade --install kairos-operator \"$CHART\" --namespace kairos-operator \
                    --create-namespace --take-ownership --force-conflicts";
     let error = shell.run("check", install).await;
-    assert!(error.contains(deployment), "{error}");
+    assert!(error.contains(object), "{error}");
     assert!(error.contains(FROM_GO_OPERATOR), "{error}");
 }
 

@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: {{ .Release.Namespace }}
+  labels: {app.kubernetes.io/name: kairos-operator}
 ---
 {{- end }}
 apiVersion: v1
