@@ -221,7 +221,8 @@ helm upgrade --install kairos-operator \"$CHART\" --namespace kairos-operator \\
   --create-namespace --reset-then-reuse-values{plain_http}
 ```
 
-Or install it without Helm:
+Or install it without Helm. **Unlike Helm, this command does not stop at the official operator**, \
+and would replace its CRDs and restrict its namespace:
 
 ```sh
 kubectl apply -f {downloads}install.yaml
