@@ -172,7 +172,7 @@ fn rewritten_context_permits_reuse() {
     for script in [
         "touch -d 2001-01-01 etc etc/motd",
         "echo b > .git/index; touch .git/FETCH_HEAD",
-        "mkdir ..2026; mv etc link .dockerignore ..2026; ln -s ..2026 ..data; ln -s ..data/etc etc",
+        "mkdir ..2026; mv link etc .dockerignore ..2026; ln -s ..2026 ..data; ln -s ..data/etc etc",
     ] {
         assert_eq!(sources_with_context(script), unchanged, "{script}");
     }
