@@ -60,6 +60,10 @@ async fn start_servers(home: &Path) -> String {
     let certified = rcgen::generate_simple_self_signed(["registry.invalid".to_owned()]).unwrap();
     fs::write(home.join("ca.pem"), certified.cert.pem()).unwrap();
     let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
+    #[expect(
+        deprecated,
+        reason = "the alternative names ring, which is deprecated too"
+    )]
     let config = ServerConfig::builder().with_no_client_auth();
     let config = config.with_single_cert(vec![certified.cert.der().clone()], key.into());
     let tls = TlsAcceptor::from(Arc::new(config.unwrap()));
