@@ -59,14 +59,14 @@ async fn released_chart_and_manifest_install_operator() {
             .current_dir(here.join("files"));
         block_in_place(|| shell.read()).unwrap()
     };
-    let notes = fs::read_to_string(here.join("files/NOTES.md")).unwrap();
-    let blocks: Vec<&str> = notes
+    let release_notes = fs::read_to_string(here.join("files/NOTES.md")).unwrap();
+    let blocks: Vec<&str> = release_notes
         .split("```sh\n")
         .skip(1)
         .map(|text| text.split_once("\n```").unwrap().0)
         .collect();
     let [with_helm, without_helm, plugin] = blocks[..] else {
-        panic!("{notes}")
+        panic!("{release_notes}")
     };
 
     shell(&format!("{with_helm} --wait --timeout=3m"));
