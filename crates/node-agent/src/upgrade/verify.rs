@@ -99,13 +99,14 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         Err(error) => Some(control_plane::unchecked_warning(&error)),
     };
     if !watchdog::wait_for_network(target.container, node) {
+        let previous = watchdog::previous_version(target);
+        let cause =
+            format!("{new} booted, but no gateway answers, although one did with {previous}.");
         // The controller replaces the next step if it knows the time of the fallback.
         let next_step = format!(
-            "If this lasts, the node falls back to {} automatically. If the gateway was down, \
-             retry. Otherwise set spec.image to a working image.",
-            watchdog::previous_version(target)
+            "If this lasts, the node falls back to {previous} automatically. If the gateway was \
+             down, retry. Otherwise set spec.image to a working image."
         );
-        let cause = format!("{new} booted, but no gateway answers.");
         return failure(UpgradeCode::NoNetwork, &cause, &next_step);
     }
     let success = |text| {

@@ -207,9 +207,9 @@ fn fallback_between_equal_versions_names_neither() {
 /// The Node is Ready, because its kubelet talks to the API server on the same machine.
 #[test]
 fn verify_waits_for_control_plane_network() {
-    let lost = "NoNetwork v2; v2 booted, but no gateway answers.\nnext step: If this lasts, the \
-        node falls back to v1 automatically. If the gateway was down, retry. Otherwise set \
-        spec.image to a working image.";
+    let lost = "NoNetwork v2; v2 booted, but no gateway answers, although one did with v1.\n\
+        next step: If this lasts, the node falls back to v1 automatically. If the gateway was \
+        down, retry. Otherwise set spec.image to a working image.";
     for (network, seconds_until_joined, expected) in [
         ("joined", 0, (0, "Upgraded v2")),
         ("unknown", 0, (1, lost)),
