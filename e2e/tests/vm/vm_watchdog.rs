@@ -6,11 +6,14 @@ use std::time::Duration;
 use api_types::nodeop::{NodePhase, NodeStatus};
 use e2e::machine::{DOES_NOT_JOIN, Fixture, INSTALLED, NEXT, NODE, STARTS_NO_POD, Upgrade};
 use e2e::wait;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 /// Time within which the rollback watchdog removes itself after the machine has joined.
 const DISARM_TIMEOUT: Duration = Duration::from_mins(20);
 /// Time within which a machine that has failed its verification is back on its previous image.
 const FALLBACK_TIMEOUT: Duration = Duration::from_mins(50);
+/// Time within which the status reports a fallback, once the machine is Ready again.
+const REPORT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The steps take an hour, so all of them run before any result is compared.
 #[tokio::test(flavor = "multi_thread")]
@@ -64,7 +67,7 @@ async fn falls_back_without_network() {
         loses_network: true,
         ..Upgrade::default()
     };
-    fixture.upgrade(&upgrade).await.unwrap();
+    let failed = fixture.upgrade(&upgrade).await.unwrap();
     let boot = fixture.machine.boot_id().await.unwrap();
     fixture.machine.wait_ready(&boot).await.unwrap();
     fixture
@@ -77,6 +80,21 @@ async fn falls_back_without_network() {
     let reason = "booted, but no gateway answers";
     has_failed(&fixture, &status.node_statuses[NODE], &[reason]);
     assert_eq!(fixture.booted().await.unwrap(), "v3.6.0 COS_PASSIVE");
+
+    // The next boot starts after the announced time, by as long as the shutdown takes.
+    let announced = failed.fallback.unwrap().time.unwrap().0;
+    let uptime = fixture.machine.run("cut -d. -f1 /proc/uptime").await;
+    let uptime = SignedDuration::from_secs(uptime.unwrap().trim().parse().unwrap());
+    let delay = Timestamp::now().duration_since(announced) - uptime;
+    println!("the previous image started {delay:#} after the announced time");
+    assert!((-60..=300).contains(&delay.as_secs()), "{delay:#}");
+    let is_reported = wait::within(REPORT_TIMEOUT, async || {
+        let status = fixture.status(&upgrade.name()).await.unwrap_or_default();
+        let entry = status.node_statuses.get(NODE);
+        entry.is_some_and(NodeStatus::has_fallen_back)
+    })
+    .await;
+    assert!(is_reported, "{:#?}", fixture.status(&upgrade.name()).await);
 }
 
 /// With k0s and k3s, the operator is gone until the machine is back. With a plain kubelet, it runs

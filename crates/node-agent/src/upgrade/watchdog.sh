@@ -234,17 +234,23 @@ is_rolling_back() {
     [ -e "$credentials/rollback" ] && [ $((now - ${rollback_since:=$now})) -lt "$settle" ]
 }
 
-# Sets $verification to pending or done, from the Node in $answer. Once it is done it stays done,
+# Succeeds if the Node in $answer waits for its verification. Once that is done it stays done,
 # because a later annotation belongs to the next upgrade. A NodeOp's change is pending for as long
 # as the NodeOp claims the node.
-read_verification() {
-    [ "$verification" != 'done' ] || return 0
+is_pending() {
+    [ "$verification" != 'done' ] || return 1
     annotation='pending-verification":"'
     [ -z "$owner" ] || annotation="claimed-by\":\"$owner\""
     case $answer in
-    *"\"operator.kairos.io/$annotation"*) verification=pending ;;
-    *) verification='done' ;;
+    *"\"operator.kairos.io/$annotation"*) return 0 ;;
+    *) return 1 ;;
     esac
+}
+
+# Sets $verification to pending or done.
+read_verification() {
+    [ "$verification" != 'done' ] || return 0
+    if is_pending; then verification=pending; else verification='done'; fi
     # After a fallback, the operator reads this file to say what has gone wrong.
     grep -qs "$verification" "$notes/verification" || echo "$verification" > "$notes/verification"
 }
@@ -348,6 +354,10 @@ watch() {
         if [ "$is $role $network" = "joined control-plane reached" ]; then
             reaches_gateway || is=unknown
             echo "$is" > "$credentials/network"
+            # The status of an upgrade announces the same time as for any other Ready node.
+            if [ "$is" = unknown ] && [ -z "$owner" ] && is_pending; then
+                is=offline
+            fi
         fi
         read_uptime
         # In the boot of a NodeOp's command, time counts from when the node was last joined.
@@ -370,6 +380,10 @@ watch() {
             elif [ $((now - last_away)) -ge "$settle" ]; then
                 retire "the node has joined its cluster, and is verified"
             fi
+            ;;
+        offline)
+            last_away=$now last_unknown=$now
+            expire "reaches no gateway" $((${first_joined:=$now} + verify_seconds)) "$last_joined"
             ;;
         absent)
             last_away=$now

@@ -316,6 +316,24 @@ mod verification {
         }
     }
 
+    /// The status announces the same time for any Ready node that has failed its verification.
+    #[test]
+    fn unverified_node_without_gateway_falls_back_as_announced() {
+        for (api, limit) in [
+            ("0 starting, 600 unverified", 600 + LIMIT),
+            // Nothing is announced for a node without the annotation.
+            ("0 unverified, 600 joined", 2 * LIMIT),
+        ] {
+            let machine = upgraded(api);
+            machine.write("proc/net/arp", "");
+            let (_, output) = machine.boot();
+            let at = machine.rebooted_at().unwrap();
+            assert!((limit..=limit + STEP).contains(&at), "{at}: {output}");
+            assert_eq!(machine.read(NETWORK), "unknown\n");
+            assert_eq!(machine.boot().0, System::Previous);
+        }
+    }
+
     /// Returns a machine that its owner has restarted, at three minutes into its second boot.
     fn restarted(api: &str) -> Machine {
         let machine = upgraded(api);
