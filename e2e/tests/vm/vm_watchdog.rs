@@ -6,7 +6,6 @@ use std::time::Duration;
 use api_types::nodeop::{NodePhase, NodeStatus};
 use e2e::machine::{DOES_NOT_JOIN, Fixture, INSTALLED, NEXT, NODE, STARTS_NO_POD, Upgrade};
 use e2e::wait;
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 /// Time within which the rollback watchdog removes itself after the machine has joined.
 const DISARM_TIMEOUT: Duration = Duration::from_mins(20);
@@ -83,11 +82,13 @@ async fn falls_back_without_network() {
 
     // The next boot starts after the announced time, by as long as the shutdown takes.
     let announced = failed.fallback.unwrap().time.unwrap().0;
-    let uptime = fixture.machine.run("cut -d. -f1 /proc/uptime").await;
-    let uptime = SignedDuration::from_secs(uptime.unwrap().trim().parse().unwrap());
-    let delay = Timestamp::now().duration_since(announced) - uptime;
-    println!("the previous image started {delay:#} after the announced time");
-    assert!((-60..=300).contains(&delay.as_secs()), "{delay:#}");
+    let started = fixture
+        .machine
+        .run("sed -n 's/^btime //p' /proc/stat")
+        .await;
+    let delay = started.unwrap().trim().parse::<i64>().unwrap() - announced.as_second();
+    println!("the previous image started {delay} s after the announced time");
+    assert!((-60..=300).contains(&delay), "{delay} s");
     let is_reported = wait::within(REPORT_TIMEOUT, async || {
         let status = fixture.status(&upgrade.name()).await.unwrap_or_default();
         let entry = status.node_statuses.get(NODE);

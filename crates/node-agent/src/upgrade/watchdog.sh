@@ -342,7 +342,7 @@ watch() {
     settle=$((seconds / 6))
     [ "$settle" -le 300 ] || settle=300
     read_uptime
-    last_joined=$now last_away=$now last_unknown=$now announced=0 verification=''
+    last_joined=$now last_away=$now last_unknown=$now last_offline=0 announced=0 verification=''
     while is_needed; do
         # If this boot ends too soon as well, the third one is that of the previous image. Kairos
         # removes the note when it has booted, so it may have to be written again.
@@ -352,12 +352,10 @@ watch() {
         # A control-plane node talks to its own API server, so it looks healthy without a network.
         # The upgrade reads the file before it reports success.
         if [ "$is $role $network" = "joined control-plane reached" ]; then
-            reaches_gateway || is=unknown
+            reaches_gateway || is=unknown last_offline=$now
             echo "$is" > "$credentials/network"
-            # The status of an upgrade announces the same time as for any other Ready node.
-            if [ "$is" = unknown ] && [ -z "$owner" ] && is_pending; then
-                is=offline
-            fi
+            # Its verification then fails, and the status announces the time of a joined node.
+            [ -n "$owner" ] || ! is_pending || is=joined
         fi
         read_uptime
         # In the boot of a NodeOp's command, time counts from when the node was last joined.
@@ -377,13 +375,9 @@ watch() {
                 limit=$((${first_joined:=$now} + verify_seconds))
                 latest=$((limit + verify_seconds - settle))
                 expire "has not been verified" "$limit" $((last_away < latest ? last_away : latest))
-            elif [ $((now - last_away)) -ge "$settle" ]; then
+            elif [ $((now - last_away)) -ge "$settle" ] && [ $((now - last_offline)) -ge "$settle" ]; then
                 retire "the node has joined its cluster, and is verified"
             fi
-            ;;
-        offline)
-            last_away=$now last_unknown=$now
-            expire "reaches no gateway" $((${first_joined:=$now} + verify_seconds)) "$last_joined"
             ;;
         absent)
             last_away=$now

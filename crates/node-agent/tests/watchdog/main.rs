@@ -321,6 +321,11 @@ mod verification {
     fn unverified_node_without_gateway_falls_back_as_announced() {
         for (api, limit) in [
             ("0 starting, 600 unverified", 600 + LIMIT),
+            // One request times out.
+            (
+                "0 silent, 2100 unverified, 3600 silent, 3720 unverified",
+                2100 + LIMIT,
+            ),
             // Nothing is announced for a node without the annotation.
             ("0 unverified, 600 joined", 2 * LIMIT),
         ] {
@@ -332,6 +337,17 @@ mod verification {
             assert_eq!(machine.read(NETWORK), "unknown\n");
             assert_eq!(machine.boot().0, System::Previous);
         }
+    }
+
+    #[test]
+    fn gateway_may_return_after_api_server() {
+        let machine = upgraded("0 unverified, 600 silent, 2400 unverified, 2600 joined");
+        let arp = machine.read("proc/net/arp");
+        machine.write("proc/net/arp", "");
+        let event = format!("[ $now -lt 2500 ] || echo '{arp}' > $HOST_DIR/proc/net/arp\n");
+        machine.write("event", &event);
+        let (_, output) = machine.boot();
+        leaves_alone(&machine, &output);
     }
 
     /// Returns a machine that its owner has restarted, at three minutes into its second boot.
