@@ -99,7 +99,8 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         Err(error) => Some(control_plane::unchecked_warning(&error)),
     };
     if !watchdog::wait_for_network(target.container, node) {
-        let previous = watchdog::previous_version(target);
+        let previous = watchdog::previous_version(target).filter(|version| version != new);
+        let previous = previous.as_deref().unwrap_or("its previous image");
         let cause =
             format!("{new} booted, but no gateway answers, although one did with {previous}.");
         // The controller replaces the next step if it knows the time of the fallback.

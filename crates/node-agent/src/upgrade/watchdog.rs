@@ -145,7 +145,7 @@ pub(super) fn arm(
         }
     };
     let version = target.node.full_version();
-    let version = version.as_deref().unwrap_or("its previous image");
+    let version = version.unwrap_or_default();
     let notes = node.join(STATE_DIRECTORY);
     // Ignore errors, because this file is only used in a message.
     drop(
@@ -283,12 +283,10 @@ pub(super) fn saved_journal(target: &Target<'_>) -> Option<String> {
     target.node_root.exists(&path).then_some(path)
 }
 
-/// Returns the version to which the watchdog would fall back.
-pub(super) fn previous_version(target: &Target<'_>) -> String {
-    printable(&read(
-        &target.node_root,
-        &format!("{STATE_DIRECTORY}/previous-version"),
-    ))
+/// Returns the version to which the watchdog would fall back, if it is known.
+pub(super) fn previous_version(target: &Target<'_>) -> Option<String> {
+    let note = format!("{STATE_DIRECTORY}/previous-version");
+    Some(printable(&read(&target.node_root, &note))).filter(|version| !version.is_empty())
 }
 
 /// Returns the contents of a watchdog file, or an empty string if the file is missing.

@@ -236,6 +236,21 @@ fn verify_waits_for_control_plane_network() {
     }
 }
 
+#[test]
+fn lost_gateway_names_previous_version_only_if_it_differs() {
+    for version in ["v2\n", ""] {
+        let node = TestNode::new();
+        lose_network(&node);
+        let note = "host/usr/local/.kairos/rollback-watchdog/previous-version";
+        node.write(note, version);
+        let message = node.run(&["verify"]).termination;
+        assert!(
+            message.contains("did with its previous image."),
+            "{message}"
+        );
+    }
+}
+
 /// Makes the node run its new system, whose watchdog finds no gateway.
 pub(crate) fn lose_network(node: &TestNode) {
     node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
