@@ -128,8 +128,7 @@ fn describe(name: &str, entry: &NodeStatus, node: Option<&Node>) -> String {
                 fallback.unwrap_or_default()
             )
         }
-        (_, Some(fallback)) => fallback.describe(name),
-        (_, None) => String::new(),
+        _ => entry.describe_fallback(name).unwrap_or_default(),
     };
     let cordon = if node.is_some_and(Node::is_cordoned) {
         "The node was left cordoned"

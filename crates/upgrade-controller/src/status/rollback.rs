@@ -52,7 +52,8 @@ fn describe_fallback(name: &str, entry: &NodeStatus) -> String {
         .fallback
         .as_ref()
         .filter(|fallback| fallback.phase != FallbackPhase::Cancelled)
-        .map(|fallback| format!(" {}", fallback.describe(name)))
+        .and_then(|_| entry.describe_fallback(name))
+        .map(|fallback| format!(" {fallback}"))
         .unwrap_or_default()
 }
 

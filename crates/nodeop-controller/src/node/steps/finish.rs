@@ -234,7 +234,7 @@ fn describe(
             .as_ref()
             .filter(|fallback| fallback.time.is_some());
         let next_step = fallback
-            .map(|fallback| fallback.describe(name))
+            .and_then(|_| entry.describe_fallback(name))
             .or(next_step);
         let afterward = match node.and(entry.state) {
             Some(NodeState::Down) => advice::for_down_node(purpose, name, entry),

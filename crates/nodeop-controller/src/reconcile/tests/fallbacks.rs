@@ -64,6 +64,23 @@ async fn renamed_upgrade_reports_inherited_fallback() {
     assert_eq!(entry_json(&world, "a")["fallback"]["phase"], "Pending");
 }
 
+/// The watchdog ignores the removal of the annotation while the gateway is missing.
+#[tokio::test(start_paused = true)]
+async fn node_without_gateway_needs_command_to_keep_image() {
+    let command = "`rm /oem/95_rollback_watchdog.yaml`";
+    let mut world = unverified().await;
+    assert!(message(&world, "a").contains(command));
+    annotate(&world, "a", &json!({ANNOTATION_PENDING_VERIFICATION: null}));
+    settle(&mut world).await;
+    assert_eq!(entry_json(&world, "a")["fallback"]["phase"], "Cancelled");
+    assert!(message(&world, "a").contains(command));
+
+    let mut world = rebooting("WatchdogArmed 1800s").await;
+    world.reach("a", NodeStep::Verifying).await;
+    verify(&mut world, "a", 1, "MissingComponent v2").await;
+    assert!(!message(&world, "a").contains(command));
+}
+
 #[tokio::test(start_paused = true)]
 async fn rollback_by_hand_ends_advice_to_retry() {
     let mut world = unverified().await;
