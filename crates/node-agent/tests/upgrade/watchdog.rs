@@ -241,8 +241,8 @@ fn lost_gateway_names_previous_version_only_if_it_differs() {
     for version in ["v2\n", ""] {
         let node = TestNode::new();
         lose_network(&node);
-        let note = "host/usr/local/.kairos/rollback-watchdog/previous-version";
-        node.write(note, version);
+        let path = "host/usr/local/.kairos/rollback-watchdog/previous-version";
+        node.write(path, version);
         let message = node.run(&["verify"]).termination;
         assert!(
             message.contains("did with its previous image."),
