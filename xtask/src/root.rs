@@ -18,7 +18,7 @@ use anyhow::{Context, ensure};
 use assets::{CACHE_VARIABLE, READ_ONLY_CACHE_VARIABLE, requirements, root_file_system};
 use clap::ValueEnum;
 
-use crate::output;
+use crate::{output, suites};
 
 /// Where processes under sudo keep root file systems and the dumps of failed tests.
 const SUDO_CACHE: &str = "/var/cache/kairos-operator-e2e";
@@ -67,9 +67,7 @@ impl Preparation {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Host => assets::real_nodes_possible(),
-            Self::TestPackages => {
-                assets::apt_install(&requirements::TESTS.map(|(_, package)| package))
-            }
+            Self::TestPackages => assets::apt_install(&test_packages()),
             Self::NodeFileSystem => {
                 root_file_system::directory(&assets::cache_directory()?).map(drop)
             }
@@ -142,6 +140,16 @@ impl Root {
         command.envs(environment.iter().map(|(name, value)| (name, value)));
         command
     }
+}
+
+/// Returns every package without which a suite or a test file would be reported as not run.
+fn test_packages() -> Vec<&'static str> {
+    suites::REQUIREMENTS
+        .into_iter()
+        .map(|(_, requirement)| requirement)
+        .chain(requirements::TESTS)
+        .map(|(_, package)| package)
+        .collect()
 }
 
 /// Asks the user, lets sudo authenticate them, and keeps its credentials fresh until xtask exits.
@@ -242,6 +250,14 @@ mod tests {
                 expected,
                 "{answer:?}"
             );
+        }
+    }
+
+    /// Otherwise `.ci/run` would pass only on a machine that happens to have them.
+    #[test]
+    fn root_installs_packages_of_test_files() {
+        for (file, (_, package)) in suites::REQUIREMENTS {
+            assert!(test_packages().contains(&package), "{file}: {package}");
         }
     }
 
