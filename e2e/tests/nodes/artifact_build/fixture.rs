@@ -41,6 +41,10 @@ pub(crate) fn sha256(content: &[u8]) -> String {
     format!("{:x}", Sha256::digest(content))
 }
 
+fn has_finished(pod: &PodStatus) -> bool {
+    matches!(pod.phase.as_deref(), Some("Succeeded" | "Failed"))
+}
+
 /// A namespace in which artifacts are built.
 pub(crate) struct Fixture {
     pub(crate) client: Client,
@@ -133,12 +137,12 @@ impl Fixture {
         let pods = self.pods();
         objects::create(&pods, json!({"metadata": {"name": name}, "spec": spec})).await;
         let mut status = PodStatus::default();
-        let has_finished = wait::until(async || {
+        let finished = wait::until(async || {
             status = pods.get(name).await.unwrap().status.unwrap_or_default();
-            matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"))
+            has_finished(&status)
         })
         .await;
-        assert!(has_finished, "{name} does not finish: {status:?}");
+        assert!(finished, "{name} does not finish: {status:?}");
         let log = pods.logs(name, &LogParams::default()).await.unwrap();
         assert_eq!(status.phase.unwrap(), "Succeeded", "{name}: {log}");
         log
@@ -160,12 +164,17 @@ impl Fixture {
     /// Waits until the artifact reaches a terminal phase, and returns its status. A build can be
     /// slow on a busy machine, so the timeout applies only to time without progress. The status
     /// does not show an exporter's progress, so a change of its Pod counts as progress too.
+    ///
+    /// On a starved node, a single step can take longer than the timeout, and `collect` prints
+    /// nothing. While a Pod of the artifact is active, new output of any build therefore counts as
+    /// well. A step that hangs is found once the other builds have finished.
     pub(crate) async fn end(&self, name: &str) -> OSArtifactStatus {
         let artifacts = self.artifacts();
         let mut status = OSArtifactStatus::default();
         let mut pods = Vec::new();
+        let mut output = String::new();
         loop {
-            let before = (status.clone(), pods);
+            let before = (status.clone(), pods, output);
             let finished = wait::until(async || {
                 let artifact = artifacts.get(name).await.unwrap();
                 status = artifact.status.unwrap_or_default();
@@ -182,11 +191,16 @@ impl Fixture {
                 .pods_of(name)
                 .await
                 .into_iter()
-                .map(|pod| pod.status)
+                .filter_map(|pod| pod.status)
                 .collect();
+            output = if pods.iter().all(has_finished) {
+                String::new()
+            } else {
+                Box::pin(self.output_of_running_builds()).await
+            };
             assert!(
-                (&status, &pods) != (&before.0, &before.1),
-                "{name} stands still: {status:?}\n{pods:?}\n{}",
+                (&status, &pods, &output) != (&before.0, &before.1, &before.2),
+                "{name} stands still:\n{}\n{status:?}\n{pods:?}",
                 self.logs(name).await
             );
         }
@@ -232,6 +246,18 @@ impl Fixture {
     async fn pods_of(&self, name: &str) -> Vec<Pod> {
         let selected = ListParams::default().labels(&format!("build.kairos.io/artifact={name}"));
         self.pods().list(&selected).await.unwrap().items
+    }
+
+    /// Returns the last lines of the logs of all builds that run in the namespace.
+    async fn output_of_running_builds(&self) -> String {
+        let mut text = String::new();
+        for artifact in self.artifacts().list(&ListParams::default()).await.unwrap() {
+            let name = artifact.name_any();
+            if artifact.status.and_then(|status| status.phase) == Some(ArtifactPhase::Building) {
+                text += &self.logs(&name).await;
+            }
+        }
+        text
     }
 
     /// Returns the last lines of all logs of the artifact's Pods.
