@@ -142,7 +142,7 @@ impl Root {
     }
 }
 
-/// Returns every package without which a suite or a test file would be reported as not run.
+/// Returns the packages that only tests need, including those of single test files.
 fn test_packages() -> Vec<&'static str> {
     suites::REQUIREMENTS
         .into_iter()
