@@ -26,7 +26,7 @@ const CORES_PER_GROUP: usize = 2;
 const MAX_GROUPS: usize = 2;
 /// The files that take longest, in the order in which they start. If one of them started last, it
 /// would run alone at the end. The report of a run shows the duration of each file.
-const LONGEST: [&str; 14] = [
+const LONGEST: [&str; 16] = [
     UNIT,
     IGNORED,
     "artifact_build",
@@ -35,6 +35,8 @@ const LONGEST: [&str; 14] = [
     "node_reboot",
     "node_untrusted",
     "node_single",
+    "node_release",
+    "node_fallback",
     // The model has no deadlines, so it goes beside the image builds, which leave little CPU time.
     "guarantees",
     "clusters",
