@@ -230,6 +230,9 @@ async fn quota_below_replicas_stops_nothing() {
     let shop = Shop::start(2).await;
     let quota = json!({"metadata": {"name": "pods"}, "spec": {"hard": {"pods": "2"}}});
     shop.app.create::<ResourceQuota>(quota).await;
+    // The API server enforces the limits in the status, which the quota controller writes later.
+    let is_enforced = async || shop.app.list::<ResourceQuota>().await.pop()?.status?.hard;
+    shop.app.eventually("the quota applies", is_enforced).await;
     shop.app.create::<Deployment>(web(3)).await;
     shop.wait_for_pods(2).await;
     shop.upgrade().await;
