@@ -5,6 +5,7 @@ use std::{fs, path::Path};
 use anyhow::Context as _;
 use assets::requirements::Requirement;
 use cargo_metadata::TargetKind;
+use clap::ValueEnum as _;
 
 use crate::workspace::{Workspace, targets};
 
@@ -94,6 +95,13 @@ impl Suite {
     /// The suites that run if none is selected.
     pub(crate) const DEFAULT: [Self; 5] =
         [Self::Unit, Self::Model, Self::Api, Self::Kwok, Self::Nodes];
+
+    /// Returns the name by which the command line selects the suite.
+    pub(crate) fn name(self) -> String {
+        self.to_possible_value()
+            .map(|value| value.get_name().to_owned())
+            .unwrap_or_default()
+    }
 
     /// Returns `true` if the suite starts an API server and other downloaded binaries.
     pub(crate) fn needs_cluster(self) -> bool {

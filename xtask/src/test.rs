@@ -6,6 +6,7 @@
 //! second runs the others, most of which have deadlines and must not compete with a compiler.
 
 mod binaries;
+mod gate;
 mod rbac;
 mod report;
 mod runner;
@@ -15,7 +16,6 @@ use std::{path::PathBuf, process::ExitCode, time::Instant};
 
 use anyhow::{bail, ensure};
 use assets::{K0S, KairosTools, requirements};
-use clap::ValueEnum as _;
 
 use crate::{
     agent, inputs,
@@ -44,6 +44,9 @@ pub(crate) struct Arguments {
     /// Leave out the suite unit, because `cargo test` has already run it.
     #[arg(long, conflicts_with = "suites")]
     skip_unit: bool,
+    /// Of the tests with a cluster, run only the few that belong to `.ci/run`, and name the rest.
+    #[arg(long, conflicts_with = "suites")]
+    gate: bool,
     /// Fail if a suite or a file cannot run on this machine, instead of reporting it as not run.
     #[arg(long)]
     strict: bool,
@@ -144,12 +147,15 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
     }
     let gets_assets = all || arguments.strict;
     run_stages(workspace, &plan, gets_assets, &mut report)?;
-    let all_passed = all && root.is_some() && report.is_good();
+    let all_passed = all && !arguments.gate && root.is_some() && report.is_good();
     report.checks.extend(requests.row(workspace, all_passed)?);
     report.not_run.extend(plan.skipped.iter().map(|opt_in| {
         let suites::OptIn { binary, file, .. } = opt_in;
         format!("opt-in tests in {file} with the real {binary}; supply it with --kairos-tools")
     }));
+    if arguments.gate {
+        report.not_run.extend(gate::left_out(workspace));
+    }
     Ok(report.print())
 }
 
@@ -163,7 +169,7 @@ fn keep_possible(selected: &mut Vec<Suite>) -> (Option<Root>, Vec<String>) {
         {
             let names: Vec<String> = selected
                 .extract_if(.., |suite| needs(*suite))
-                .filter_map(|suite| Some(suite.to_possible_value()?.get_name().to_owned()))
+                .map(Suite::name)
                 .collect();
             skipped.push(format!("the tests of {}: {reason:#}", names.join(", ")));
         }
@@ -210,6 +216,9 @@ fn plan<'a>(
         environment.extend(inputs::prepare_k3s(workspace, k3s)?);
     }
     let mut files = suites::files(workspace, selected, &arguments.only);
+    if arguments.gate {
+        files.retain(|file| gate::has_file(*file));
+    }
     let tools = arguments.kairos_tools.as_deref().map(KairosTools::parse);
     let (supplied, skipped): (Vec<_>, Vec<_>) = suites::OPT_IN
         .iter()
@@ -224,6 +233,7 @@ fn plan<'a>(
     }
     Ok(Plan {
         files,
+        is_gate: arguments.gate,
         skipped,
         environment,
         root,

@@ -7,6 +7,7 @@ use assets::Progress;
 
 use super::{
     binaries::Binary,
+    gate,
     report::{Counts, Row},
     schedule,
 };
@@ -24,6 +25,8 @@ const TIMEOUT: [&str; 3] = ["timeout", "--foreground", "60m"];
 /// What to run, and how.
 pub(super) struct Plan<'a> {
     pub(super) files: Vec<TestFile<'a>>,
+    /// Restricts the files with a cluster to [the tests of the gate](gate::has_test).
+    pub(super) is_gate: bool,
     /// The tests whose Kairos binary was not supplied.
     pub(super) skipped: Vec<&'a OptIn>,
     pub(super) environment: Vec<(&'static str, String)>,
@@ -66,6 +69,7 @@ impl<'a> Plan<'a> {
         list.lines()
             .filter_map(|line| line.strip_suffix(": test"))
             .filter(|test| test.split("::").nth(1) == Some(file.name))
+            .filter(|test| !self.is_gate || gate::has_test(test))
             .filter(|test| !skipped.iter().any(|text| test.contains(text)))
             .collect()
     }
@@ -254,6 +258,7 @@ mod tests {
     fn plan<'a>(root: Option<&'a Root>, skipped: Vec<&'a OptIn>) -> Plan<'a> {
         Plan {
             files: Vec::new(),
+            is_gate: false,
             skipped,
             environment: Vec::new(),
             root,
