@@ -306,27 +306,27 @@ pub fn static_agent() -> anyhow::Result<PathBuf> {
     let built =
         modified(&path).with_context(|| format!("{} is missing: {remedy}", path.display()))?;
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates");
-    for part in [
-        "kairos-host/src",
-        "kairos-host/src/boot_loader",
-        "node-agent/src",
-        "node-agent/src/reboot",
-        "node-agent/src/upgrade",
-    ] {
-        let directory = crates.join(part);
-        let failed = || format!("failed to read {}", directory.display());
-        for entry in std::fs::read_dir(&directory).with_context(failed)? {
-            let file = entry.with_context(failed)?.path();
-            // If the clock was set back, a modification time can be in the future. Such a file does
-            // not count as changed.
-            let changed = modified(&file).with_context(failed)?;
-            if changed > built && changed < SystemTime::now() {
-                bail!(
-                    "{} is older than {}: {remedy}",
-                    path.display(),
-                    file.display()
-                );
+    let mut unvisited = vec![
+        crates.join("kairos-host/src"),
+        crates.join("node-agent/src"),
+    ];
+    while let Some(source) = unvisited.pop() {
+        let failed = || format!("failed to read {}", source.display());
+        if source.is_dir() {
+            for entry in std::fs::read_dir(&source).with_context(failed)? {
+                unvisited.push(entry.with_context(failed)?.path());
             }
+            continue;
+        }
+        // If the clock was set back, a modification time can be in the future. Such a file does not
+        // count as changed.
+        let changed = modified(&source).with_context(failed)?;
+        if changed > built && changed < SystemTime::now() {
+            bail!(
+                "{} is older than {}: {remedy}",
+                path.display(),
+                source.display()
+            );
         }
     }
     Ok(path)
