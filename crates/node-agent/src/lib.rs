@@ -1,60 +1,26 @@
 //! The `node-agent` binary, which performs the parts of a NodeOp that have to run on the node:
-//! checks, reboots, upgrades and rollbacks.
+//! checks, reboots, upgrades and rollbacks. It is statically linked, so it also runs in containers
+//! of other images, and on the node itself.
 //!
-//! The nodeop-controller runs it in Pods on the node, with one subcommand ([`Step`]) per container,
-//! and reads the result from the exit code and the termination message. The binary is statically
-//! linked and can copy itself to a volume, so it also runs in containers of other images. That is
-//! how an upgrade runs inside the Kairos image that it installs.
-//!
-//! | module | purpose |
+//! | module | contents |
 //! | --- | --- |
-//! | [`boot`] | checks the boot ID before a command runs |
-//! | [`image`] | copies this binary, and checks the architecture of an image |
-//! | `chroot`, `enter` | run a host command in the host's root directory or namespaces |
-//! | [`reboot`], `power` | decide when to request or force a reboot, and perform it |
-//! | [`upgrade`] | installs the container's image on the node, and arms the rollback watchdog |
-//! | [`rollback`] | makes the node boot its passive image |
-//! | [`configuration`] | lets a NodeOp's change undo itself, with the same watchdog |
-//! | `image_files` | gives the previous image its files in persistent directories back |
-//! | `hooks` | installs the cloud configs that act in later boots |
-//! | `control_plane` | finds the control-plane components that have to be back after an upgrade |
-//! | `datastore` | decides whether the previous image can read the node's datastore |
-//! | `passive_boot` | finds the extensions and kernel arguments that the previous image lacks |
-//! | `trusted_boot`, `pe` | decide whether a node with Trusted Boot can start a signed file |
-//! | `cause` | finds the cause of a failed write |
-//! | [`container`] | the environment of upgrade and rollback steps, which tests replace |
+//! | [`steps`] | what the nodeop-controller runs in Pods, with one subcommand per container |
+//! | [`at_boot`] | what the node runs by itself, from a copy of this binary that a step has left there |
+//! | `host` | what both know about the node: its files, and those that the agent keeps there |
 //!
-//! Release files, the boot state and the boot loader are accessed through [`kairos_host`]. See
-//! `docs/decisions/nodeop.md` and `docs/decisions/upgrades.md` for the design.
+//! `steps` and `at_boot` use `host`, and never each other. Release files, the boot state and the
+//! boot loader are accessed through [`kairos_host`]. See `docs/decisions/nodeop.md` and
+//! `docs/decisions/upgrades.md` for the design.
 
-pub mod boot;
-mod cause;
-mod chroot;
-pub mod configuration;
-pub mod container;
-mod control_plane;
-mod datastore;
-mod enter;
-mod files;
-mod hooks;
-pub mod image;
-mod image_files;
-mod last_upgrade;
-mod log;
-mod passive_boot;
-mod pe;
-mod power;
-pub mod reboot;
-pub mod rollback;
-mod trusted_boot;
-pub mod upgrade;
+pub mod at_boot;
+mod host;
+pub mod steps;
 
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-pub use chroot::ChrootArgs;
-pub use enter::EnterArgs;
+use steps::{boot, chroot, configuration, container, enter, image, reboot, rollback, upgrade};
 
 /// Checks, reboots, upgrades or rolls back a node.
 #[derive(Clone, Debug, Parser)]
@@ -85,10 +51,10 @@ pub enum Step {
     /// Takes back the files of a newer image. Runs on a node that has booted its passive image.
     RestoreFiles,
     /// Executes a host command, chrooted into the host's mounted root file system.
-    Chroot(ChrootArgs),
+    Chroot(chroot::ChrootArgs),
     /// Executes a host command in the host's namespaces.
     #[command(hide = true)]
-    Enter(EnterArgs),
+    Enter(enter::EnterArgs),
 }
 
 /// Runs the step that the command line names, and returns its exit code.
@@ -103,7 +69,7 @@ pub fn main() -> anyhow::Result<ExitCode> {
         Step::Configuration(args) => {
             return container::run(|container| configuration::run(args, container));
         }
-        Step::RestoreFiles => image_files::run()?,
+        Step::RestoreFiles => at_boot::restore_files()?,
         Step::Chroot(args) => chroot::run(args)?,
         Step::Enter(args) => enter::run(args)?,
     }

@@ -18,7 +18,7 @@ use api_types::{NodeOp, NodeOpUpgrade};
 use clap::Parser as _;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kairos_host::commands::Commands;
-use node_agent::container::{Container, Exit, Linux};
+use node_agent::steps::container::{Container, Exit, Linux};
 use nodeop_controller::objects::{self, BuildSettings};
 use serde_json::json;
 
@@ -128,7 +128,7 @@ fn run(pod: Pod, image_minor: u8) -> Exit {
         root: root.clone(),
         kernel: &Linux,
     };
-    node_agent::upgrade::run(&arguments, &container)
+    node_agent::steps::upgrade::run(&arguments, &container)
 }
 
 fn assert_ends(exit: &Exit, code: u8, report: &str) {

@@ -4,7 +4,7 @@ use std::{fs, io};
 
 use kairos_host::root::HostRoot;
 
-use crate::files::write_atomically;
+use crate::host::files::write_atomically;
 
 const OEM: &str = "oem";
 /// Kairos skips a whole directory if one of its files is invalid, so each hook has a copy here.

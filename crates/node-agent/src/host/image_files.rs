@@ -41,9 +41,9 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use walkdir::WalkDir;
 
-use crate::files::write_atomically;
-use crate::hooks;
-use crate::log::log;
+use crate::host::files::write_atomically;
+use crate::host::hooks;
+use crate::host::log::log;
 
 /// Where Kairos keeps the persistent directories, such as `etc-systemd.bind`.
 const STATE: &str = "usr/local/.state";
@@ -96,13 +96,6 @@ pub(crate) struct ImageFiles<'a> {
     host: &'a HostRoot,
     /// Tests cut the power or fill the disk here.
     before_write: &'a dyn Fn() -> io::Result<()>,
-}
-
-/// Runs the subcommand `restore-files`, which the hook starts on the node.
-pub(crate) fn run() -> anyhow::Result<()> {
-    let restored = ImageFiles::new(&HostRoot::open(Path::new("/"))?).restore();
-    rustix::fs::sync();
-    restored
 }
 
 impl<'a> ImageFiles<'a> {
@@ -227,7 +220,7 @@ impl<'a> ImageFiles<'a> {
 
     /// Takes the listed files back, if the node has booted the image that the list was made for.
     /// A file that cannot be restored does not stop the others.
-    fn restore(&self) -> anyhow::Result<()> {
+    pub(crate) fn restore(&self) -> anyhow::Result<()> {
         if Boot::read(self.host)?.state != BootState::Passive {
             return Ok(());
         }

@@ -20,7 +20,7 @@ use kairos_host::root::HostRoot;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::files::write_atomically;
+use crate::host::files::write_atomically;
 
 /// The directory of the note, on the persistent partition.
 const DIRECTORY: &str = "usr/local/.kairos";

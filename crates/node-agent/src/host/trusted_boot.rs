@@ -11,7 +11,7 @@ use kairos_host::boot_loader::Slot;
 use kairos_host::boot_loader::systemd_boot::{self, Layout, SystemdBoot};
 use kairos_host::root::HostRoot;
 
-use crate::pe::{PeFile, Signer, Verified};
+use crate::host::pe::{PeFile, Signer, Verified};
 
 /// The [`POLICY`] of the running UKI, which systemd-stub hands to the system.
 pub(crate) const RUNNING_POLICY: &str = "run/systemd/tpm2-pcr-signature.json";

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use api_types::agent::{OTHER_BOOT, StepResult};
 use kairos_host::root::HostRoot;
 
-use crate::log::log;
+use crate::host::log::log;
 
 /// Arguments of the `boot` step.
 #[derive(Clone, Debug, clap::Args)]

@@ -26,9 +26,9 @@ use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 use strum::{Display, EnumIter, IntoEnumIterator as _};
 
-use crate::container::{Container, Exit, NODE_PATH};
-use crate::files::write_atomically;
-use crate::upgrade::watchdog;
+use crate::host::files::write_atomically;
+use crate::steps::container::{Container, Exit, NODE_PATH};
+use crate::steps::upgrade::watchdog;
 
 /// The commands of the watchdog that a minimal system may lack.
 const COMMANDS: [&str; 4] = ["sh", "curl", "rsync", "systemctl"];

@@ -16,7 +16,7 @@ use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use walkdir::WalkDir;
 
-use crate::cause::disk_error_first;
+use crate::steps::cause::disk_error_first;
 
 /// The file from which the kubelet reads the termination message.
 const TERMINATION_LOG: &str = "/dev/termination-log";

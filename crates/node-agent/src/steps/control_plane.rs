@@ -30,8 +30,8 @@ use api_types::names::ENV_VERIFY_TIMEOUT_SECONDS;
 use kairos_host::root::HostRoot;
 use rustix::fs::OFlags;
 
-use crate::container::Container;
-use crate::files::{remove_file, write_atomically};
+use crate::host::files::{remove_file, write_atomically};
+use crate::steps::container::Container;
 
 /// The TCP sockets of the node. /proc/net would show those of this Pod.
 const IPV4_SOCKETS: &str = "proc/1/net/tcp";

@@ -15,7 +15,7 @@ use tokio::process::Command;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::log::log;
+use crate::host::log::log;
 
 /// Timeout of a sync. A sync can hang forever if the server of a network file system is gone.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(30);

@@ -13,8 +13,8 @@ use kairos_host::root::HostRoot;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-use crate::log::log;
-use crate::power::{HostPower, Power, Request};
+use crate::host::log::log;
+use crate::steps::power::{HostPower, Power, Request};
 
 /// Interval at which the boot ID is polled.
 const INTERVAL: Duration = Duration::from_millis(200);

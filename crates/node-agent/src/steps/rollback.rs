@@ -13,15 +13,15 @@ use kairos_host::digest;
 use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 
-use crate::container::{Container, Exit};
-use crate::control_plane::{self, ComponentList};
-use crate::datastore::{Downgrade, has_datastore, kubernetes_downgrade};
-use crate::image_files::ImageFiles;
-use crate::last_upgrade::{self, PreviousImage};
-use crate::passive_boot;
-use crate::pe::PeFile;
-use crate::trusted_boot::RunningSystem;
-use crate::upgrade::watchdog;
+use crate::host::datastore::{Downgrade, has_datastore, kubernetes_downgrade};
+use crate::host::image_files::ImageFiles;
+use crate::host::last_upgrade::{self, PreviousImage};
+use crate::host::passive_boot;
+use crate::host::pe::PeFile;
+use crate::host::trusted_boot::RunningSystem;
+use crate::steps::container::{Container, Exit};
+use crate::steps::control_plane::{self, ComponentList};
+use crate::steps::upgrade::watchdog;
 
 /// Length of `sha256:` and twelve digits.
 const SHORT_DIGEST_LENGTH: usize = 19;

@@ -27,7 +27,7 @@ pub mod watchdog;
 
 use api_types::agent::Step;
 
-use crate::container::{Container, Exit};
+use crate::steps::container::{Container, Exit};
 pub use args::UpgradeArgs;
 use target::Target;
 

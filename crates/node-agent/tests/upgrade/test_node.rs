@@ -12,7 +12,7 @@ use std::time::Duration;
 use api_types::agent::{SkipPolicy, Step, UnknownDigest, UpgradeOptions, UpgradeStage};
 use clap::Parser as _;
 use kairos_host::commands::Commands;
-use node_agent::container::{Container, FileSystemSize, Kernel, Linux};
+use node_agent::steps::container::{Container, FileSystemSize, Kernel, Linux};
 
 /// A fake agent. It logs the length of each argument, so that different arguments never look equal.
 const AGENT: &str = r#"#!/bin/sh
@@ -303,8 +303,8 @@ impl TestNode {
             kernel: self,
         };
         let exit = match node_agent::Args::try_parse_from(command).unwrap().step {
-            node_agent::Step::Upgrade(args) => node_agent::upgrade::run(&args, &container),
-            node_agent::Step::Rollback(args) => node_agent::rollback::run(&args, &container),
+            node_agent::Step::Upgrade(args) => node_agent::steps::upgrade::run(&args, &container),
+            node_agent::Step::Rollback(args) => node_agent::steps::rollback::run(&args, &container),
             other => panic!("{other:?} would act on this machine"),
         };
         let output = read(&self.path("fake/output"));

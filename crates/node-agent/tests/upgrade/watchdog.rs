@@ -48,7 +48,7 @@ fn upgrade_installs_watchdog_cloud_config() {
     let command =
         format!("ExecStart=/bin/sh /run/rollback-watchdog/watchdog.sh watch 1800 1800 {FACTS}\n");
     assert!(content(0).ends_with(&command), "{}", content(0));
-    assert_eq!(content(1), node_agent::upgrade::watchdog::SCRIPT);
+    assert_eq!(content(1), node_agent::steps::upgrade::watchdog::SCRIPT);
     let previous = node.path("host/usr/local/.kairos/rollback-watchdog/previous-version");
     assert_eq!(read(&previous), "v1\n");
     // Without the option, an earlier watchdog is removed and no new one is armed.

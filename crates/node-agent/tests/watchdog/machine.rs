@@ -11,8 +11,8 @@ use std::{fs, io};
 use api_types::agent::{Step, UpgradeCode, UpgradeOptions, UpgradeStage};
 use clap::Parser as _;
 use kairos_host::commands::Commands;
-use node_agent::container::{Container, FileSystemSize, Kernel, Linux};
-use node_agent::upgrade::watchdog::SCRIPT;
+use node_agent::steps::container::{Container, FileSystemSize, Kernel, Linux};
+use node_agent::steps::upgrade::watchdog::SCRIPT;
 
 pub(crate) const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
 pub(crate) const SECOND_CONFIG: &str = "usr/local/cloud-config/95_rollback_watchdog.yaml";
@@ -316,7 +316,7 @@ impl Machine {
             commands: Commands::new(variables, fs::File::create(self.path("log")).unwrap()),
             kernel: self,
         };
-        let exit = node_agent::configuration::run(&args, &container);
+        let exit = node_agent::steps::configuration::run(&args, &container);
         exit.result.map_or(Ok(()), |result| Err(result.to_string()))
     }
 
@@ -354,7 +354,9 @@ impl Machine {
         let node_agent::Step::Upgrade(args) = args.step else {
             return None;
         };
-        node_agent::upgrade::run(&args, &container).result?.code()
+        node_agent::steps::upgrade::run(&args, &container)
+            .result?
+            .code()
     }
 
     /// Returns the uptime at which the watchdog rebooted the node.

@@ -37,13 +37,13 @@ use super::preflight::{HAS_LEFT_IMAGE, failure};
 use super::signed_files::{self, SignedFiles};
 use super::target::{Comparison, Target, WRITTEN_IMAGE_FILE};
 use super::{cloud_config, probes, space, watchdog};
-use crate::cause::disk_error_first;
-use crate::container::Exit;
-use crate::control_plane;
-use crate::files::{remove_file, write_atomically};
-use crate::image_files::ImageFiles;
-use crate::last_upgrade::{LastUpgrade, PreviousImage};
-use crate::passive_boot;
+use crate::host::files::{remove_file, write_atomically};
+use crate::host::image_files::ImageFiles;
+use crate::host::last_upgrade::{LastUpgrade, PreviousImage};
+use crate::host::passive_boot;
+use crate::steps::cause::disk_error_first;
+use crate::steps::container::Exit;
+use crate::steps::control_plane;
 
 /// Node directories that kairos-agent needs at their usual paths: it finds the disks in /dev, their
 /// mounts in /run, and the boot state in the EFI variables.

@@ -14,7 +14,7 @@ use kairos_host::release::{KAIROS_RELEASE, Release};
 
 use super::space;
 use super::target::Target;
-use crate::container::Exit;
+use crate::steps::container::Exit;
 
 /// Records the ID of the running system before the first upgrade of a boot can move or delete it.
 const RUNNING_ID_FILE: &str = "run/kairos-upgrade-running";

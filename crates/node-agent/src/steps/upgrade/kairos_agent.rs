@@ -10,8 +10,8 @@ use api_types::agent::{StepResult, UpgradeOptions};
 use kairos_host::boot_loader::Slot;
 use kairos_host::commands::Commands;
 
-use crate::cause::AgentOutput;
-use crate::container::Exit;
+use crate::steps::cause::AgentOutput;
+use crate::steps::container::Exit;
 
 const BINARY: &str = "kairos-agent";
 /// The directory that the agent copies: the root of the container without the mounts in it.

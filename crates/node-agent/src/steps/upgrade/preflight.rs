@@ -11,8 +11,8 @@ use kairos_host::version::KubernetesMinor;
 use super::checks::{CHECKS, CheckResult, Facts, Rejection, RejectionCode, Scope, fatal};
 use super::target::Target;
 use super::{probes, space, watchdog};
-use crate::container::Exit;
-use crate::passive_boot;
+use crate::host::passive_boot;
+use crate::steps::container::Exit;
 
 /// Explains [`UpgradeCode::NotRunning`].
 pub(super) const HAS_LEFT_IMAGE: &str = "The node no longer runs this image or does not boot it \

@@ -15,9 +15,9 @@ use super::checks::{CheckResult, Rejection, RejectionCode, fatal, overridable};
 use super::installed::{self, Finding, Outcome, SlotsBefore};
 use super::space::NO_SPACE_REMEDY;
 use super::target::Target;
-use crate::files::write_atomically;
-use crate::pe::PeFile;
-use crate::trusted_boot::{Defect, POLICY, RUNNING_POLICY, RunningSystem, running_uki};
+use crate::host::files::write_atomically;
+use crate::host::pe::PeFile;
+use crate::host::trusted_boot::{Defect, POLICY, RUNNING_POLICY, RunningSystem, running_uki};
 
 /// The directory of an image with the output of `auroraboot build-uki`.
 const DIRECTORY: &str = "trusted-boot";

@@ -16,9 +16,9 @@ use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 
 use super::args::UpgradeArgs;
-use crate::container::Container;
-use crate::datastore::{has_datastore, kubernetes_downgrade};
-use crate::trusted_boot;
+use crate::host::datastore::{has_datastore, kubernetes_downgrade};
+use crate::host::trusted_boot;
+use crate::steps::container::Container;
 
 /// Records the last image that was written to the active slot. /run is empty after each boot.
 pub(super) const WRITTEN_IMAGE_FILE: &str = "run/kairos-upgrade-written";

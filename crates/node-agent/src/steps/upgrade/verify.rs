@@ -5,9 +5,9 @@ use kairos_host::boot::BootState;
 
 use super::target::{Comparison, Target};
 use super::watchdog::{self, Milestone};
-use crate::container::Exit;
-use crate::control_plane::{self, ComponentList};
-use crate::image_files::ImageFiles;
+use crate::host::image_files::ImageFiles;
+use crate::steps::container::Exit;
+use crate::steps::control_plane::{self, ComponentList};
 
 /// The next step after a fallback. It advises against a reboot, because GRUB may then try the
 /// failed system again.

@@ -1,5 +1,5 @@
 //! Arms the rollback watchdog, which falls back to the passive image unless the new system joins
-//! its cluster and is verified. [`crate::configuration`] starts the same watchdog for a NodeOp. See
+//! its cluster and is verified. [`crate::steps::configuration`] starts the same watchdog for a NodeOp. See
 //! docs/decisions/watchdog.md.
 //!
 //! The watchdog itself is a shell script, because it runs on a system that may be broken, is
@@ -15,12 +15,12 @@ use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 
 use super::target::Target;
-use crate::container::Container;
-use crate::files::write_atomically;
-use crate::hooks;
+use crate::host::files::write_atomically;
+use crate::host::hooks;
+use crate::steps::container::Container;
 
 /// The watchdog as it runs on the node.
-pub const SCRIPT: &str = include_str!("watchdog.sh");
+pub const SCRIPT: &str = include_str!("../../at_boot/watchdog.sh");
 
 /// The cloud config that starts the watchdog. Removing it stops the watchdog.
 pub(crate) const CONFIG: &str = "oem/95_rollback_watchdog.yaml";

@@ -1,0 +1,21 @@
+//! What the steps in a Pod and the commands at a later boot both know about the node.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | [`hooks`] | installs the cloud configs that act in later boots |
+//! | [`image_files`] | gives the previous image its files in persistent directories back |
+//! | [`last_upgrade`] | records what the last upgrade has left in the slots |
+//! | [`datastore`] | decides whether the previous image can read the node's datastore |
+//! | [`passive_boot`] | finds the extensions and kernel arguments that the previous image lacks |
+//! | [`trusted_boot`], [`pe`] | decide whether a node with Trusted Boot can start a signed file |
+//! | [`files`], [`log`] | write files and log lines |
+
+pub(crate) mod datastore;
+pub(crate) mod files;
+pub(crate) mod hooks;
+pub(crate) mod image_files;
+pub(crate) mod last_upgrade;
+pub(crate) mod log;
+pub(crate) mod passive_boot;
+pub(crate) mod pe;
+pub(crate) mod trusted_boot;

@@ -1,0 +1,28 @@
+//! What the nodeop-controller runs in Pods on the node. It starts one subcommand per container, and
+//! reads the result from the exit code and the termination message.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | [`boot`] | checks the boot ID before a command runs |
+//! | [`image`] | copies this binary, and checks the architecture of an image |
+//! | [`chroot`], [`enter`] | run a host command in the host's root directory or namespaces |
+//! | [`reboot`], `power` | decide when to request or force a reboot, and perform it |
+//! | [`upgrade`] | installs the container's image on the node, and arms the rollback watchdog |
+//! | [`rollback`] | makes the node boot its passive image |
+//! | [`configuration`] | lets a NodeOp's change undo itself, with the same watchdog |
+//! | `control_plane` | finds the control-plane components that have to be back after an upgrade |
+//! | `cause` | finds the cause of a failed write |
+//! | [`container`] | the environment of a step, which tests replace |
+
+pub mod boot;
+mod cause;
+pub mod chroot;
+pub mod configuration;
+pub mod container;
+mod control_plane;
+pub mod enter;
+pub mod image;
+mod power;
+pub mod reboot;
+pub mod rollback;
+pub mod upgrade;
