@@ -58,22 +58,27 @@ pub enum Step {
 }
 
 /// Runs the step that the command line names, and returns its exit code.
+///
+/// # Errors
+///
+/// Fails if the termination message cannot be written, and with the error of a subcommand that has
+/// no result for the controller.
 pub fn main() -> anyhow::Result<ExitCode> {
+    let succeeded = |()| ExitCode::SUCCESS;
     match &Args::parse().step {
-        Step::Boot(args) => return boot::run(args),
-        Step::Reboot(args) => reboot::run(args)?,
-        Step::Copy(args) => image::copy(args)?,
-        Step::Image(args) => image::check(args)?,
-        Step::Upgrade(args) => return container::run(|container| upgrade::run(args, container)),
-        Step::Rollback(args) => return container::run(|container| rollback::run(args, container)),
+        Step::Boot(args) => container::run(|_| boot::run(args)),
+        Step::Image(args) => container::run(|_| image::check(args)),
+        Step::Upgrade(args) => container::run(|container| upgrade::run(args, container)),
+        Step::Rollback(args) => container::run(|container| rollback::run(args, container)),
         Step::Configuration(args) => {
-            return container::run(|container| configuration::run(args, container));
+            container::run(|container| configuration::run(args, container))
         }
-        Step::RestoreFiles => at_boot::restore_files()?,
-        Step::Chroot(args) => chroot::run(args)?,
-        Step::Enter(args) => enter::run(args)?,
+        Step::Reboot(args) => reboot::run(args).map(succeeded),
+        Step::Copy(args) => image::copy(args).map(succeeded),
+        Step::Chroot(args) => chroot::run(args).map(succeeded),
+        Step::Enter(args) => enter::run(args).map(succeeded),
+        Step::RestoreFiles => at_boot::restore_files().map(succeeded),
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 #[cfg(test)]

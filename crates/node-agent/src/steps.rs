@@ -11,7 +11,7 @@
 //! | [`rollback`] | makes the node boot its passive image |
 //! | [`configuration`] | lets a NodeOp's change undo itself, with the same watchdog |
 //! | `control_plane` | finds the control-plane components that have to be back after an upgrade |
-//! | `cause` | finds the cause of a failed write |
+//! | `failure`, `cause` | how a step fails, and the cause of a failed write |
 //! | [`container`] | the environment of a step, which tests replace |
 
 pub mod boot;
@@ -21,8 +21,11 @@ pub mod configuration;
 pub mod container;
 mod control_plane;
 pub mod enter;
+mod failure;
 pub mod image;
 mod power;
 pub mod reboot;
 pub mod rollback;
 pub mod upgrade;
+
+pub use failure::Failure;

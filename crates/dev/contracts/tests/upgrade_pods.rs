@@ -14,11 +14,13 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use api_types::agent::StepResult;
 use api_types::{NodeOp, NodeOpUpgrade};
 use clap::Parser as _;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kairos_host::commands::Commands;
-use node_agent::steps::container::{Container, Exit, Linux};
+use node_agent::steps::Failure;
+use node_agent::steps::container::{Container, Linux};
 use nodeop_controller::objects::{self, BuildSettings};
 use serde_json::json;
 
@@ -53,7 +55,7 @@ fn write_system(root: &Path, minor: u8) {
 
 /// Acts as the kubelet of a node that runs Kubernetes 1.36, for an image with this minor version.
 /// Volumes become symlinks in a directory that stands for the root of the container.
-fn run(pod: Pod, image_minor: u8) -> Exit {
+fn run(pod: Pod, image_minor: u8) -> Result<StepResult, Failure> {
     let directory = tempfile::tempdir().unwrap();
     let [host, root] = ["host", "root"].map(|name| directory.path().join(name));
     write_system(&host, 36);
@@ -131,10 +133,13 @@ fn run(pod: Pod, image_minor: u8) -> Exit {
     node_agent::steps::upgrade::run(&arguments, &container)
 }
 
-fn assert_ends(exit: &Exit, code: u8, report: &str) {
-    let message = exit.result.clone().unwrap_or_default().to_string();
+fn assert_ends(ending: &Result<StepResult, Failure>, code: u8, report: &str) {
+    let (exit_code, message) = match ending {
+        Ok(result) => (0, result.to_string()),
+        Err(failure) => (failure.code, failure.result.to_string()),
+    };
     assert_eq!(
-        (exit.code, message.split(';').next()),
+        (exit_code, message.split(';').next()),
         (code, Some(report)),
         "{message}"
     );

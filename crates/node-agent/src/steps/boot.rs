@@ -1,12 +1,11 @@
 //! The boot ID check: prevents a command from running if the node has rebooted in the meantime.
 
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use api_types::agent::{OTHER_BOOT, StepResult};
 use kairos_host::root::HostRoot;
 
-use crate::host::log::log;
+use super::Failure;
 
 /// Arguments of the `boot` step.
 #[derive(Clone, Debug, clap::Args)]
@@ -20,10 +19,14 @@ pub struct BootArgs {
     pub id: String,
 }
 
-/// Succeeds if the host has the expected boot ID. The log becomes the node's status message.
-pub fn run(args: &BootArgs) -> anyhow::Result<ExitCode> {
+/// Succeeds if the host has the expected boot ID.
+///
+/// # Errors
+///
+/// Fails with the exit code [`OTHER_BOOT`] if the node has rebooted.
+pub fn run(args: &BootArgs) -> Result<StepResult, Failure> {
     if HostRoot::open(&args.host_root)?.boot_id()? == args.id {
-        return Ok(ExitCode::SUCCESS);
+        return Ok(StepResult::default());
     }
     let result = StepResult::plain(
         "The node rebooted before the command had finished, so the command is not run again.",
@@ -32,8 +35,10 @@ pub fn run(args: &BootArgs) -> anyhow::Result<ExitCode> {
         "Check on the node how far the command got. If it reboots the node itself, use \
          spec.rebootOnSuccess instead.",
     );
-    log(&result.to_string());
-    Ok(OTHER_BOOT.into())
+    Err(Failure {
+        code: OTHER_BOOT,
+        result,
+    })
 }
 
 #[cfg(test)]
@@ -51,10 +56,9 @@ mod tests {
                 host_root: directory.path().to_owned(),
                 id: id.to_owned(),
             };
-            format!("{:?}", run(&args).unwrap())
+            run(&args).err().map(|failure| failure.code)
         };
-        assert_eq!(code("boot-1"), format!("{:?}", ExitCode::SUCCESS));
-        let rejected = ExitCode::from(OTHER_BOOT);
-        assert_eq!(code("boot-0"), format!("{rejected:?}"));
+        assert_eq!(code("boot-1"), None);
+        assert_eq!(code("boot-0"), Some(OTHER_BOOT));
     }
 }

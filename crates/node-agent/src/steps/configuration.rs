@@ -27,7 +27,8 @@ use kairos_host::root::HostRoot;
 use strum::{Display, EnumIter, IntoEnumIterator as _};
 
 use crate::host::files::write_atomically;
-use crate::steps::container::{Container, Exit, NODE_PATH};
+use crate::steps::Failure;
+use crate::steps::container::{Container, NODE_PATH};
 use crate::steps::upgrade::watchdog;
 
 /// The commands of the watchdog that a minimal system may lack.
@@ -88,17 +89,17 @@ impl Marker {
 }
 
 /// Runs one step.
-pub fn run(args: &ConfigurationArgs, container: &Container<'_>) -> Exit {
-    let result = match args.step {
-        Step::Check => check(container),
-        Step::Arm => arm(args, container),
-        Step::Confirm => confirm(args, container),
-    };
-    result.map_or_else(|failure| failure, |()| Exit::SILENT)
-}
-
-fn failure(cause: impl Into<String>, next_step: &str) -> Exit {
-    Exit::failure(StepResult::plain(cause).with_next_step(next_step))
+///
+/// # Errors
+///
+/// Fails if the node cannot run the watchdog or save its configuration, or has undone the change.
+pub fn run(args: &ConfigurationArgs, container: &Container<'_>) -> Result<StepResult, Failure> {
+    match args.step {
+        Step::Check => check(container)?,
+        Step::Arm => arm(args, container)?,
+        Step::Confirm => confirm(args, container)?,
+    }
+    Ok(StepResult::default())
 }
 
 /// Returns `false` if the condition does not hold within these seconds.
@@ -113,7 +114,7 @@ fn wait_until(container: &Container<'_>, seconds: u32, condition: impl Fn() -> b
     condition()
 }
 
-fn check(container: &Container<'_>) -> Result<(), Exit> {
+fn check(container: &Container<'_>) -> Result<(), Failure> {
     let host = HostRoot::open(container.host_directory()?)?;
     let is_missing = |command: &&str| {
         !NODE_PATH
@@ -130,10 +131,10 @@ fn check(container: &Container<'_>) -> Result<(), Exit> {
         return Ok(());
     };
     let cause = format!("The node cannot undo a change, because {cause}.");
-    Err(failure(cause, WITHOUT_FALLBACK))
+    Err(Failure::new(cause, WITHOUT_FALLBACK))
 }
 
-fn arm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Exit> {
+fn arm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Failure> {
     let (host, commands) = container.enter_host()?;
     match Marker::read(&host, &args.owner) {
         Some(Marker::Restoring | Marker::Restored) => {
@@ -154,7 +155,7 @@ fn arm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Exit> 
     container.kernel.sync();
     started.map_err(|error| {
         let cause = format!("The watchdog could not be started: {error:#}.");
-        failure(cause, WITHOUT_FALLBACK)
+        Failure::new(cause, WITHOUT_FALLBACK)
     })
 }
 
@@ -164,12 +165,12 @@ fn save(
     container: &Container<'_>,
     host: &HostRoot,
     commands: &Commands,
-) -> Result<(), Exit> {
+) -> Result<(), Failure> {
     if !wait_until(container, OTHER_WATCHDOG_SECONDS, || {
         !host.exists(watchdog::CONFIG)
     }) {
         let hook = watchdog::CONFIG;
-        return Err(failure(
+        return Err(Failure::new(
             format!("The watchdog of another operation is still armed, in /{hook}."),
             "Finish or undo that operation, or remove that file to give up its fallback.",
         ));
@@ -180,7 +181,7 @@ fn save(
     let Ok(trial) = script("check", container.variable(ENV_NODE_NAME)?) else {
         let cause = "The node cannot undo a change, because the certificate of its kubelet does \
             not show whether it is Ready.";
-        return Err(failure(cause, WITHOUT_FALLBACK));
+        return Err(Failure::new(cause, WITHOUT_FALLBACK));
     };
     // The other words are the IDs of the images.
     let facts: Vec<&str> = trial.split_whitespace().take(4).collect();
@@ -203,11 +204,11 @@ fn save(
     };
     write().map_err(|error| {
         let cause = format!("The configuration could not be saved in {DIRECTORY}: {error:#}.");
-        failure(cause, "Check the space on the persistent partition.")
+        Failure::new(cause, "Check the space on the persistent partition.")
     })
 }
 
-fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Exit> {
+fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Failure> {
     let host = HostRoot::open(container.host_directory()?)?;
     let marker = || Marker::read(&host, &args.owner);
     // A failure would end the claim. Without its gateway, the node restores before this wait ends.
@@ -225,7 +226,7 @@ fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Ex
     match marker() {
         Some(Marker::Confirmed) => Ok(()),
         Some(Marker::Restoring | Marker::Restored) => Err(fell_back(args, container, &host)),
-        Some(Marker::Armed) | None => Err(failure(
+        Some(Marker::Armed) | None => Err(Failure::new(
             format!("The change could not be confirmed in {MARKER_DIRECTORY}."),
             "Check on the node whether it has the change, and whether its gateway answers.",
         )),
@@ -234,7 +235,7 @@ fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Ex
 
 /// Reports a restore, but not before its reboot. The node's result would let the next control-plane
 /// node start.
-fn fell_back(args: &ConfigurationArgs, container: &Container<'_>, host: &HostRoot) -> Exit {
+fn fell_back(args: &ConfigurationArgs, container: &Container<'_>, host: &HostRoot) -> Failure {
     wait_until(container, REBOOT_SECONDS, || {
         Marker::read(host, &args.owner) != Some(Marker::Restoring)
     });
@@ -254,5 +255,7 @@ fn fell_back(args: &ConfigurationArgs, container: &Container<'_>, host: &HostRoo
          {DIRECTORY}/rejected{log}."
     );
     let next_step = "Correct the change, and replace the NodeOp.";
-    Exit::failure(StepResult::new(UpgradeCode::FellBack, cause).with_next_step(next_step))
+    StepResult::new(UpgradeCode::FellBack, cause)
+        .with_next_step(next_step)
+        .into()
 }

@@ -1,4 +1,4 @@
-//! The container in which an upgrade or rollback step runs, and the step's exit status.
+//! The container in which a step runs.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -16,7 +16,7 @@ use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use walkdir::WalkDir;
 
-use crate::steps::cause::disk_error_first;
+use super::Failure;
 
 /// The file from which the kubelet reads the termination message.
 const TERMINATION_LOG: &str = "/dev/termination-log";
@@ -148,47 +148,15 @@ impl Kernel for Linux {
     }
 }
 
-/// The exit code and termination message of a container.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Exit {
-    /// The exit code.
-    pub code: u8,
-    /// The termination message. Without one, the kubelet reports the log tail of a failed
-    /// container. If a successful preflight sets one, its node is skipped.
-    pub result: Option<StepResult>,
-}
-
-impl Exit {
-    /// Success without a message.
-    pub(crate) const SILENT: Self = Self {
-        code: 0,
-        result: None,
-    };
-
-    pub(crate) fn success(result: StepResult) -> Self {
-        Self {
-            code: 0,
-            result: Some(result),
-        }
-    }
-
-    pub(crate) fn failure(result: StepResult) -> Self {
-        Self {
-            code: 1,
-            result: Some(result),
-        }
-    }
-}
-
-impl From<anyhow::Error> for Exit {
-    fn from(error: anyhow::Error) -> Self {
-        let text = disk_error_first(format!("The node agent stopped: {error:#}."));
-        Self::failure(StepResult::plain(text))
-    }
-}
-
-/// Runs a step in the real container, and writes its termination message.
-pub fn run(step: impl FnOnce(&Container<'_>) -> Exit) -> anyhow::Result<ExitCode> {
+/// Runs a step in the real container, and writes its termination message. That of a successful
+/// preflight skips the node, unless it is empty.
+///
+/// # Errors
+///
+/// Fails if the log or the file for the termination message cannot be written.
+pub fn run(
+    step: impl FnOnce(&Container<'_>) -> Result<StepResult, Failure>,
+) -> anyhow::Result<ExitCode> {
     // Opened first, because a step hides the file when it mounts /dev or changes its root.
     let mut termination_log = File::create(TERMINATION_LOG)
         .with_context(|| format!("failed to open {TERMINATION_LOG}"))?;
@@ -201,15 +169,18 @@ pub fn run(step: impl FnOnce(&Container<'_>) -> Exit) -> anyhow::Result<ExitCode
         ),
         kernel: &Linux,
     };
-    let exit = step(&container);
-    if let Some(result) = &exit.result {
-        let message = result.to_string();
+    let (code, result) = match step(&container) {
+        Ok(result) => (0, result),
+        Err(Failure { code, result }) => (code, result),
+    };
+    let message = result.to_string();
+    if !message.is_empty() {
         container.commands.log(&message);
         termination_log
             .write_all(message.as_bytes())
             .with_context(|| format!("failed to write {TERMINATION_LOG}"))?;
     }
-    Ok(exit.code.into())
+    Ok(code.into())
 }
 
 #[cfg(test)]

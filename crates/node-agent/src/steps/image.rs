@@ -6,8 +6,10 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use api_types::agent::{StepResult, UpgradeCode};
+
+use super::Failure;
 
 /// Directories that are searched for commands if the image sets no `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -31,10 +33,6 @@ pub struct ImageArgs {
     /// Executable that the operation runs from this image, as written in its command.
     #[arg(long, allow_hyphen_values = true)]
     pub program: String,
-
-    /// File from which the kubelet reads the termination message.
-    #[arg(long, default_value = "/dev/termination-log")]
-    pub termination_log: PathBuf,
 }
 
 /// Copies this binary to a file, so that containers with other images can run it.
@@ -45,9 +43,12 @@ pub fn copy(args: &CopyArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Fails with a termination message if the image is built for a different architecture than this
-/// node's.
-pub fn check(args: &ImageArgs) -> anyhow::Result<()> {
+/// Checks the architecture of this container's image.
+///
+/// # Errors
+///
+/// Fails if the image is built for a different architecture than this node's.
+pub fn check(args: &ImageArgs) -> Result<StepResult, Failure> {
     let path = env::var("PATH").unwrap_or_else(|_| DEFAULT_PATH.to_owned());
     let programs = [args.program.as_str(), SHELL];
     let found = programs.iter().find_map(|program| {
@@ -55,7 +56,7 @@ pub fn check(args: &ImageArgs) -> anyhow::Result<()> {
         Some((file.clone(), elf_machine(&file)?))
     });
     let Some((file, machine)) = found.filter(|(_, machine)| !runs_here(*machine)) else {
-        return Ok(());
+        return Ok(StepResult::default());
     };
     let node = env::consts::ARCH;
     let cause = format!(
@@ -63,16 +64,9 @@ pub fn check(args: &ImageArgs) -> anyhow::Result<()> {
         file.display(),
         architecture_name(machine)
     );
-    let message = StepResult::new(UpgradeCode::WrongArchitecture, cause)
-        .with_next_step(format!("Use an image for {node}."))
-        .to_string();
-    std::fs::write(&args.termination_log, &message).with_context(|| {
-        format!(
-            "failed to write the termination message to {}",
-            args.termination_log.display()
-        )
-    })?;
-    bail!(message)
+    let result = StepResult::new(UpgradeCode::WrongArchitecture, cause)
+        .with_next_step(format!("Use an image for {node}."));
+    Err(result.into())
 }
 
 /// Resolves an executable the way a container runtime does.
@@ -138,16 +132,8 @@ mod tests {
     }
 
     fn message(program: String) -> Option<String> {
-        let directory = tempfile::tempdir().unwrap();
-        let termination_log = directory.path().join("message");
-        let args = ImageArgs {
-            program,
-            termination_log: termination_log.clone(),
-        };
-        let result = check(&args);
-        let message = std::fs::read_to_string(termination_log).ok();
-        assert_eq!(result.is_err(), message.is_some());
-        message
+        let failure = check(&ImageArgs { program }).err()?;
+        Some(failure.result.to_string())
     }
 
     #[test]

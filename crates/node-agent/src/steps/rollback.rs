@@ -19,7 +19,8 @@ use crate::host::last_upgrade::{self, PreviousImage};
 use crate::host::passive_boot;
 use crate::host::pe::PeFile;
 use crate::host::trusted_boot::RunningSystem;
-use crate::steps::container::{Container, Exit};
+use crate::steps::Failure;
+use crate::steps::container::Container;
 use crate::steps::control_plane::{self, ComponentList};
 use crate::steps::upgrade::watchdog;
 
@@ -42,15 +43,11 @@ pub struct RollbackArgs {
 }
 
 /// Runs one step of a rollback.
-pub fn run(args: &RollbackArgs, container: &Container<'_>) -> Exit {
-    run_step(args, container).unwrap_or_else(|failure| failure)
-}
-
-fn failure(cause: impl Into<String>, next_step: &str) -> Exit {
-    Exit::failure(StepResult::plain(cause).with_next_step(next_step))
-}
-
-fn run_step(args: &RollbackArgs, container: &Container<'_>) -> Result<Exit, Exit> {
+///
+/// # Errors
+///
+/// Fails if the node cannot or must not boot its previous image, or has not booted it.
+pub fn run(args: &RollbackArgs, container: &Container<'_>) -> Result<StepResult, Failure> {
     let (host, commands) = container.enter_host()?;
     let boot = Boot::read(&host)?;
     let loader = boot_loader::detect(&host, &boot);
@@ -77,7 +74,7 @@ fn run_step(args: &RollbackArgs, container: &Container<'_>) -> Result<Exit, Exit
             }
             watchdog::announce_rollback(&host);
             if let Err(error) = loader.fall_back(&commands) {
-                return Err(failure(
+                return Err(Failure::new(
                     format!("The boot entry could not be changed: {error:#}."),
                     USE_CONSOLE,
                 ));
@@ -92,11 +89,11 @@ fn run_step(args: &RollbackArgs, container: &Container<'_>) -> Result<Exit, Exit
             if let Err(error) = updated {
                 commands.log(&format!("{error:#}"));
             }
-            Ok(Exit::SILENT)
+            Ok(StepResult::default())
         }
         Step::Verify => {
             if boot.state != BootState::Passive {
-                return Err(failure(
+                return Err(Failure::new(
                     "The node did not boot its previous image.",
                     USE_CONSOLE,
                 ));
@@ -109,10 +106,10 @@ fn run_step(args: &RollbackArgs, container: &Container<'_>) -> Result<Exit, Exit
                 .reduce(|first, second| format!("{first} {second}"));
             let text = "The node runs its previous image, and boots it until the next upgrade.";
             let version = describe_system(&host)?;
-            Ok(Exit::success(StepResult {
+            Ok(StepResult {
                 warning,
                 ..StepResult::new(UpgradeCode::RolledBack, text).with_version(version.as_deref())
-            }))
+            })
         }
     }
 }
@@ -130,14 +127,18 @@ fn describe_system(host: &HostRoot) -> anyhow::Result<Option<String>> {
 
 /// Fails unless the node still has the image that was installed for this request, and a previous
 /// image that has not failed.
-fn check_last_upgrade(host: &HostRoot, loader: &dyn BootLoader, request: &str) -> Result<(), Exit> {
+fn check_last_upgrade(
+    host: &HostRoot,
+    loader: &dyn BootLoader,
+    request: &str,
+) -> Result<(), Failure> {
     match last_upgrade::previous_image(host, loader, request) {
         Some(PreviousImage::Working) => Ok(()),
-        Some(PreviousImage::Failed) => Err(failure(
+        Some(PreviousImage::Failed) => Err(Failure::new(
             "The previous image has failed on this node too.",
             UPGRADE,
         )),
-        None => Err(failure(
+        None => Err(Failure::new(
             "The node's last upgrade was not this one, so its previous image is not the one that \
              this upgrade has replaced.",
             "If the node does not work, upgrade it to a working image.",
@@ -152,13 +153,13 @@ fn preflight(
     host: &HostRoot,
     boot: &Boot,
     commands: &Commands,
-) -> Result<Exit, Exit> {
+) -> Result<StepResult, Failure> {
     let loader = boot_loader::detect(host, boot);
     if boot.state == BootState::Passive && loader.has_fallen_back()? {
-        return Ok(Exit::success(StepResult::new(
+        return Ok(StepResult::new(
             UpgradeCode::UpToDate,
             "The node runs its previous image already, and boots it until the next upgrade.",
-        )));
+        ));
     }
     check_passive_image(boot, &*loader)?;
     let uki = boot
@@ -172,7 +173,7 @@ fn preflight(
     if has_datastore(host, role) {
         let passive = match uki {
             Some(uki) => uki.release().ok_or_else(|| {
-                failure(
+                Failure::new(
                     "The version of the previous image cannot be read.",
                     USE_CONSOLE,
                 )
@@ -189,27 +190,29 @@ fn preflight(
             "{} Then run kubectl kairos rollback, and set spec.image to a working image.",
             missing.next_step
         );
-        return Err(failure(missing.cause, &next_step));
+        return Err(Failure::new(missing.cause, &next_step));
     }
-    Ok(Exit::SILENT)
+    Ok(StepResult::default())
 }
 
 /// Turns the rejection of a node into a skip with the same explanation.
-fn skip(rejection: Exit) -> Exit {
-    let result = rejection.result.unwrap_or_default();
+fn skip(Failure { result, .. }: Failure) -> StepResult {
     // The status shows the next step only of a failure, so it becomes part of the text.
     let text = format!("{} {}", result.text, result.next_step.unwrap_or_default());
-    Exit::success(StepResult::new(UpgradeCode::NotRolledBack, text.trim_end()))
+    StepResult::new(UpgradeCode::NotRolledBack, text.trim_end())
 }
 
 /// Fails unless the control-plane components from before a failed upgrade are back. After two bad
 /// images in a row, the previous image is the first bad image, and may lack a component too.
 /// Returns a warning if the components cannot be checked.
-fn verify_components(container: &Container<'_>, host: &HostRoot) -> Result<Option<String>, Exit> {
+fn verify_components(
+    container: &Container<'_>,
+    host: &HostRoot,
+) -> Result<Option<String>, Failure> {
     let seconds = control_plane::timeout_seconds(container)?;
     match control_plane::wait(container, host, ComponentList::Rollback, seconds) {
         Ok(missing) if missing.is_empty() => Ok(None),
-        Ok(missing) => Err(failure(
+        Ok(missing) => Err(Failure::new(
             control_plane::describe_missing("The previous image", &missing),
             "Find the cause in the node's logs, and repair the node before you upgrade it again.",
         )),
@@ -217,12 +220,12 @@ fn verify_components(container: &Container<'_>, host: &HostRoot) -> Result<Optio
     }
 }
 
-fn check_passive_image(boot: &Boot, loader: &dyn BootLoader) -> Result<(), Exit> {
+fn check_passive_image(boot: &Boot, loader: &dyn BootLoader) -> Result<(), Failure> {
     match boot.state {
         // If the passive image was selected at the console, the active one would boot next.
         BootState::Passive | BootState::Active if !boot.runs_in_memory() => {}
         _ => {
-            return Err(failure(
+            return Err(Failure::new(
                 "The node runs neither its new nor its previous image.",
                 USE_CONSOLE,
             ));
@@ -232,7 +235,7 @@ fn check_passive_image(boot: &Boot, loader: &dyn BootLoader) -> Result<(), Exit>
     // upgrade.
     let passive = loader.image_id(Slot::Passive);
     if passive.is_none() || passive == loader.image_id(Slot::Active) {
-        return Err(failure(
+        return Err(Failure::new(
             "There is no previous image, because the node was not upgraded since its installation.",
             UPGRADE,
         ));
@@ -240,12 +243,12 @@ fn check_passive_image(boot: &Boot, loader: &dyn BootLoader) -> Result<(), Exit>
     if loader.can_fall_back() {
         Ok(())
     } else if boot.is_trusted() {
-        Err(failure(
+        Err(Failure::new(
             "The previous image has failed to boot before.",
             UPGRADE,
         ))
     } else {
-        Err(failure(
+        Err(Failure::new(
             "This version of Kairos can boot the previous image only once.",
             "Choose the entry Kairos (fallback) at the console, and upgrade the node from there.",
         ))
@@ -254,19 +257,19 @@ fn check_passive_image(boot: &Boot, loader: &dyn BootLoader) -> Result<(), Exit>
 
 /// Returns the passive UKI if the node can boot it. This has to be certain, because the node tries
 /// no other entry after a rollback.
-fn passive_uki(host: &HostRoot, boot: &Boot) -> Result<PeFile, Exit> {
+fn passive_uki(host: &HostRoot, boot: &Boot) -> Result<PeFile, Failure> {
     let running = RunningSystem::find(host, boot.state).map_err(|error| {
-        failure(
+        Failure::new(
             format!("The running system is unknown: {error:#}."),
             USE_CONSOLE,
         )
     })?;
     let uki = running.layout.main_uki(Slot::Passive.as_ref());
     let path = &uki
-        .ok_or_else(|| failure("There is no previous image.", UPGRADE))?
+        .ok_or_else(|| Failure::new("There is no previous image.", UPGRADE))?
         .path;
     running.check_uki(path).map_err(|defect| {
-        failure(
+        Failure::new(
             format!("The previous image may not boot: {defect}."),
             "Choose the entry Kairos (fallback) at the console. If it boots, repeat the rollback.",
         )
@@ -274,12 +277,12 @@ fn passive_uki(host: &HostRoot, boot: &Boot) -> Result<PeFile, Exit> {
 }
 
 /// Reads the release of passive.img.
-fn passive_release(host: &HostRoot, commands: &Commands) -> Result<Release, Exit> {
+fn passive_release(host: &HostRoot, commands: &Commands) -> Result<Release, Failure> {
     // Only this container sees the mount.
     let mount_point = host.join("tmp");
     let image = host.join(&grub::image_path(Slot::Passive));
     if let Err(error) = commands.run("mount", &[&"-o", &"ro,loop", &image, &mount_point]) {
-        return Err(failure(
+        return Err(Failure::new(
             format!("The previous image cannot be read: {error:#}."),
             USE_CONSOLE,
         ));
@@ -290,9 +293,9 @@ fn passive_release(host: &HostRoot, commands: &Commands) -> Result<Release, Exit
 }
 
 /// Fails if the passive image has an older minor version of Kubernetes than the running system.
-fn check_kubernetes_minor(running: &Release, passive: &Release) -> Result<(), Exit> {
+fn check_kubernetes_minor(running: &Release, passive: &Release) -> Result<(), Failure> {
     if let Some(Downgrade { current, previous }) = kubernetes_downgrade(running, passive) {
-        return Err(failure(
+        return Err(Failure::new(
             format!(
                 "The previous image has Kubernetes {previous}, which may not read the {current} \
                  datastore of this control-plane node."

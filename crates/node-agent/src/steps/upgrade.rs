@@ -25,18 +25,23 @@ mod target;
 mod verify;
 pub mod watchdog;
 
-use api_types::agent::Step;
+use api_types::agent::{Step, StepResult};
 
-use crate::steps::container::{Container, Exit};
+use crate::steps::Failure;
+use crate::steps::container::Container;
 pub use args::UpgradeArgs;
 use target::Target;
 
 /// Runs one step of an upgrade.
-pub fn run(args: &UpgradeArgs, container: &Container<'_>) -> Exit {
-    let result = Target::read(args, container).and_then(|target| match args.step {
+///
+/// # Errors
+///
+/// Fails if a check rejects the image, if it cannot be written, or if the node has not booted it.
+pub fn run(args: &UpgradeArgs, container: &Container<'_>) -> Result<StepResult, Failure> {
+    let target = Target::read(args, container)?;
+    match args.step {
         Step::Preflight => preflight::run(&target),
         Step::Apply => apply::run(&target),
         Step::Verify => verify::run(&target),
-    });
-    result.unwrap_or_else(Exit::from)
+    }
 }

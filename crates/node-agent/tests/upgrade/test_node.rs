@@ -302,17 +302,16 @@ impl TestNode {
             commands: Commands::new(self.environment(), log),
             kernel: self,
         };
-        let exit = match node_agent::Args::try_parse_from(command).unwrap().step {
+        let result = match node_agent::Args::try_parse_from(command).unwrap().step {
             node_agent::Step::Upgrade(args) => node_agent::steps::upgrade::run(&args, &container),
             node_agent::Step::Rollback(args) => node_agent::steps::rollback::run(&args, &container),
             other => panic!("{other:?} would act on this machine"),
         };
         let output = read(&self.path("fake/output"));
-        self.outcome(
-            exit.code.into(),
-            exit.result.unwrap_or_default().to_string(),
-            output,
-        )
+        match result {
+            Ok(result) => self.outcome(0, result.to_string(), output),
+            Err(failure) => self.outcome(failure.code.into(), failure.result.to_string(), output),
+        }
     }
 
     fn forget_calls(&self) {

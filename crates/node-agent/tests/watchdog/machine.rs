@@ -316,8 +316,9 @@ impl Machine {
             commands: Commands::new(variables, fs::File::create(self.path("log")).unwrap()),
             kernel: self,
         };
-        let exit = node_agent::steps::configuration::run(&args, &container);
-        exit.result.map_or(Ok(()), |result| Err(result.to_string()))
+        node_agent::steps::configuration::run(&args, &container)
+            .map(drop)
+            .map_err(|failure| failure.result.to_string())
     }
 
     pub(crate) fn run(&self, arguments: &[&str]) -> String {
@@ -355,7 +356,7 @@ impl Machine {
             return None;
         };
         node_agent::steps::upgrade::run(&args, &container)
-            .result?
+            .unwrap_or_else(|failure| failure.result)
             .code()
     }
 

@@ -20,7 +20,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use api_types::agent::{
     MOUNTED_AGENT_PATH, NodeRole, StepResult, UpgradeCode, UpgradeStage, WatchdogBlocker,
     watchdog_armed,
@@ -31,9 +31,9 @@ use kairos_host::boot_loader::{Slot, grub};
 use kairos_host::digest;
 
 use super::checks::CheckResult;
-use super::installed::{self, Outcome, SlotsBefore, Written};
-use super::kairos_agent::{self, Failure, Installer};
-use super::preflight::{HAS_LEFT_IMAGE, failure};
+use super::installed::{self, SlotsBefore, Warnings, Written};
+use super::kairos_agent::{self, Installer};
+use super::preflight::{HAS_LEFT_IMAGE, require};
 use super::signed_files::{self, SignedFiles};
 use super::target::{Comparison, Target, WRITTEN_IMAGE_FILE};
 use super::{cloud_config, probes, space, watchdog};
@@ -41,8 +41,8 @@ use crate::host::files::{remove_file, write_atomically};
 use crate::host::image_files::ImageFiles;
 use crate::host::last_upgrade::{LastUpgrade, PreviousImage};
 use crate::host::passive_boot;
+use crate::steps::Failure;
 use crate::steps::cause::disk_error_first;
-use crate::steps::container::Exit;
 use crate::steps::control_plane;
 
 /// Node directories that kairos-agent needs at their usual paths: it finds the disks in /dev, their
@@ -53,19 +53,19 @@ const RESOLV_CONF: &str = "etc/resolv.conf";
 /// Exists while the recovery system of a node that has fallen back is being upgraded.
 const ROLLBACK_MARKER: &str = "run/kairos-upgrade-rolled-back";
 
-pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
+pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
     let options = target.options;
     // A Pod may be retried after the node has booted the new system.
     if target.is_up_to_date()? {
         target
             .commands
             .log("the active system has this version already");
-        return Ok(Exit::SILENT);
+        return Ok(StepResult::default());
     }
     if target.has_left_image()? {
         let result = StepResult::new(UpgradeCode::NotRunning, HAS_LEFT_IMAGE)
             .with_next_step("Upgrade its active system first.");
-        return Ok(Exit::failure(result));
+        return Err(result.into());
     }
     // Read before anything is written, so that a missing variable changes nothing.
     let role = target.role()?;
@@ -81,38 +81,27 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
     }
     // An earlier Pod of the Job may have replaced the active image. If so, a failure has to say
     // what the node boots next.
-    let earlier_warning = || {
+    require(target, "prerequisites", prerequisites(target)).map_err(|failure| {
         let is_replaced = options.stage.writes_active() && has_replaced_active(target);
-        if is_replaced {
-            next_boot_warning(target, ActiveImage::Replaced)
-        } else {
-            None
+        match next_boot_warning(target, ActiveImage::Replaced) {
+            Some(warning) if is_replaced => failure.followed_by(&warning),
+            _ => failure,
         }
-    };
-    if let Some(mut failure) = failure(target, "prerequisites", prerequisites(target)) {
-        if let (Some(result), Some(warning)) = (&mut failure.result, earlier_warning()) {
-            result.text = format!("{} {warning}", result.text);
-        }
-        return Ok(failure);
-    }
+    })?;
 
     let installer = prepare_container(target)?;
-    let outcome = if options.stage.writes_active() {
+    warnings.extend(if options.stage.writes_active() {
         // The watchdog of an earlier upgrade must not act from now on.
         watchdog::disarm(target);
         remove_file(&target.node_root.join(ROLLBACK_MARKER))?;
         if runs_earlier_attempt(target)? {
-            boot_active_again(target)
+            boot_active_again(target)?
         } else {
             upgrade_active(target, &installer)?
         }
     } else {
         upgrade_recovery(target, &installer)?
-    };
-    match outcome {
-        Outcome::Installed { warnings: more } => warnings.extend(more),
-        Outcome::Failed(exit) => return Ok(exit),
-    }
+    });
     let report = if options.stage.writes_active() {
         warnings.extend(record_upgrade(target));
         arm_watchdog(target)?
@@ -120,7 +109,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         StepResult::default()
     };
     target.container.kernel.sync();
-    Ok(success(report, &warnings))
+    Ok(with_warnings(report, &warnings))
 }
 
 /// Records what the upgrade has installed, for `rollbackOnFailure`. Returns a warning if it cannot.
@@ -186,54 +175,45 @@ fn report_without_watchdog(target: &Target<'_>) -> anyhow::Result<StepResult> {
         .unwrap_or_default())
 }
 
-fn success(mut result: StepResult, warnings: &[String]) -> Exit {
+fn with_warnings(mut result: StepResult, warnings: &[String]) -> StepResult {
     if !warnings.is_empty() {
         result.warning = Some(warnings.join(" "));
     }
-    Exit::success(result)
+    result
 }
 
 /// Installs the signed files. Checks them again first, because the node may have changed since the
 /// preflight.
 fn install_signed_files(
     target: &Target<'_>,
-    earlier_warnings: Vec<String>,
-) -> anyhow::Result<Exit> {
+    mut warnings: Warnings,
+) -> Result<StepResult, Failure> {
     if target.options.stage != UpgradeStage::Active {
         let result = StepResult::new(
             UpgradeCode::TrustedBootRecovery,
             "The node has booted with Trusted Boot since the preflight.",
         )
         .with_next_step("Set spec.upgradeRecovery to false.");
-        return Ok(Exit::failure(result));
+        return Err(result.into());
     }
-    let files = match SignedFiles::check(target) {
-        Ok(files) => files,
-        Err(rejection) => {
-            let failure = failure(target, "signed files", Err(rejection));
-            return failure.context("the signed files were rejected");
-        }
-    };
+    let files = SignedFiles::check(target).or_else(|rejection| {
+        require(target, "signed files", Err(rejection))?;
+        Err(Failure::from(anyhow!("the signed files were rejected")))
+    })?;
     let arguments = signed_files::kernel_arguments(target);
-    if let Some(failure) = failure(target, "kernel arguments", arguments) {
-        return Ok(failure);
-    }
-    let outcome = files.install(target).unwrap_or_else(|error| {
+    require(target, "kernel arguments", arguments)?;
+    let installed = files.install(target).map_err(|error| {
         let cause = format!("The installation stopped: {error:#}. The running system is kept.");
-        let result = StepResult::plain(disk_error_first(cause))
-            .with_next_step("Check the EFI partition of the node, and retry.");
-        Outcome::Failed(Exit::failure(result))
+        let next_step = "Check the EFI partition of the node, and retry.";
+        Failure::new(disk_error_first(cause), next_step)
     });
-    let exit = match outcome {
-        Outcome::Installed { mut warnings } => {
-            warnings.extend(record_upgrade(target));
-            let report = report_without_watchdog(target)?;
-            success(report, &[earlier_warnings, warnings].concat())
-        }
-        Outcome::Failed(exit) => exit,
-    };
+    let result = installed.and_then(|(before, findings)| {
+        warnings.extend(installed::conclude(target, &before, findings)?);
+        warnings.extend(record_upgrade(target));
+        Ok(with_warnings(report_without_watchdog(target)?, &warnings))
+    });
     target.container.kernel.sync();
-    Ok(exit)
+    result
 }
 
 fn prerequisites(target: &Target<'_>) -> CheckResult {
@@ -323,7 +303,7 @@ fn restore_resolv_conf(target: &Target<'_>, pod_resolv_conf: &[u8]) -> anyhow::R
         .run("mount", &[&"-o", &"bind", &copy, &file])
 }
 
-fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> anyhow::Result<Outcome> {
+fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> Result<Warnings, Failure> {
     let before = SlotsBefore::read_grub(target);
     let loader = target.boot_loader();
     // If this Pod is killed before it has restored the rollback, the marker tells the next Pod to
@@ -332,7 +312,7 @@ fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> anyhow::Resul
     if loader.has_fallen_back()? && loader.next_boot()? == Slot::Passive {
         fs::write(&record, "").with_context(|| format!("failed to write /{ROLLBACK_MARKER}"))?;
     }
-    let failure = installer.upgrade(Slot::Recovery)?;
+    let upgraded = installer.upgrade(Slot::Recovery);
     // The stage `after-upgrade` clears the mark of a failed active system (kairos#4459), which
     // would undo the rollback.
     if record.exists() && !loader.has_fallen_back()? {
@@ -341,11 +321,9 @@ fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> anyhow::Resul
             .context("failed to restore the rollback, so the node boots its active system next")?;
     }
     remove_file(&record)?;
-    if let Some(failure) = failure {
-        return Ok(Outcome::Failed(failure.into()));
-    }
+    upgraded?;
     let findings = installed::recovery_system(target, &before);
-    Ok(installed::conclude(target, &before, findings))
+    installed::conclude(target, &before, findings)
 }
 
 /// Returns `true` if the node has booted the very files that this upgrade would write, and they
@@ -365,7 +343,7 @@ fn runs_earlier_attempt(target: &Target<'_>) -> anyhow::Result<bool> {
 }
 
 /// Selects the active slot for the next boot, and leaves both slots as they are.
-fn boot_active_again(target: &Target<'_>) -> Outcome {
+fn boot_active_again(target: &Target<'_>) -> Result<Warnings, Failure> {
     target
         .commands
         .log("the active system has this image already; the passive image is kept");
@@ -385,7 +363,7 @@ fn select_active(target: &Target<'_>, block: &Path) {
 
 /// Upgrades the active system, at most once per boot and image. On a second run, kairos-agent would
 /// keep the new image, which has never booted, as the passive one and delete the running one.
-fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<Outcome> {
+fn upgrade_active(target: &Target<'_>, installer: &Installer) -> Result<Warnings, Failure> {
     let commands = target.commands;
     let before = SlotsBefore::read_grub(target);
     let record = target.image_identity()? + &installer.exclusions.join(" ");
@@ -395,18 +373,16 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
         Written::Earlier
     } else {
         remove_file(&record_path)?;
-        if let Some(failure) = write_active(target, installer, &before)? {
-            return Ok(Outcome::Failed(failure.into()));
-        }
+        write_active(target, installer, &before)?;
         Written::Now
     };
     let findings = installed::active_system(target, &before, written);
-    let mut outcome = installed::conclude(target, &before, findings);
-    let Outcome::Installed { warnings } = &mut outcome else {
+    let concluded = installed::conclude(target, &before, findings);
+    if concluded.is_err() {
         // Remove the record, so that a retry runs kairos-agent again.
         remove_file(&record_path)?;
-        return Ok(outcome);
-    };
+    }
+    let mut warnings = concluded?;
     if written == Written::Now {
         warnings.extend(save_files(target));
     }
@@ -415,7 +391,7 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> anyhow::Result<
             "failed to record the upgrade in /{WRITTEN_IMAGE_FILE}: {error}"
         ));
     }
-    Ok(outcome)
+    Ok(warnings)
 }
 
 /// Saves the node's files that the image is going to replace. Returns a warning about those that
@@ -434,12 +410,12 @@ fn save_files(target: &Target<'_>) -> Option<String> {
     ))
 }
 
-/// Runs kairos-agent for the active system, and returns its failure, if there is one.
+/// Runs kairos-agent for the active system.
 fn write_active(
     target: &Target<'_>,
     installer: &Installer,
     before: &SlotsBefore,
-) -> anyhow::Result<Option<Failure>> {
+) -> Result<(), Failure> {
     let commands = target.commands;
     // Expose only this file of /oem, because kairos-agent would otherwise run the node's hooks and
     // copy them into the new system. It writes the next boot entry to the file and keeps the other
@@ -467,7 +443,7 @@ fn write_active(
     }
 
     let rollback_advice = target.rollback_advice();
-    if let Some(mut failure) = installer.upgrade(Slot::Active)? {
+    if let Err(mut failure) = installer.upgrade(Slot::Active) {
         // Either this Pod or an earlier Pod of the Job may have replaced the active image.
         let is_replaced = has_replaced_active(target)
             || target.boot_loader().image_id(Slot::Active) != before.active;
@@ -477,12 +453,12 @@ fn write_active(
             ActiveImage::Unchanged
         };
         if let Some(warning) = next_boot_warning(target, active) {
-            failure.result.text = format!("{} {warning}", failure.result.text);
+            failure = failure.followed_by(&warning);
         } else if let Some(advice) = rollback_advice {
             // kairos-agent may have rejected the image as too old, and a rollback avoids that.
             failure.result.next_step = Some(advice);
         }
-        return Ok(Some(failure));
+        return Err(failure);
     }
     if let Err(error) = copy_file(&agent_grubenv, &node_grubenv) {
         commands.log(&format!(
@@ -490,7 +466,7 @@ fn write_active(
              boots its usual entry"
         ));
     }
-    Ok(None)
+    Ok(())
 }
 
 /// Returns `true` if an upgrade in this boot has replaced the active system that the node runs.

@@ -14,7 +14,7 @@ use kairos_host::release::{KAIROS_RELEASE, Release};
 
 use super::space;
 use super::target::Target;
-use crate::steps::container::Exit;
+use crate::steps::Failure;
 
 /// Records the ID of the running system before the first upgrade of a boot can move or delete it.
 const RUNNING_ID_FILE: &str = "run/kairos-upgrade-running";
@@ -59,11 +59,8 @@ impl Finding {
 /// The name of each check for the log, and its result.
 pub(super) type Findings = Vec<(&'static str, Finding)>;
 
-/// The result of an installation.
-pub(super) enum Outcome {
-    Installed { warnings: Vec<String> },
-    Failed(Exit),
-}
+/// Sentences about problems that do not fail an installation.
+pub(super) type Warnings = Vec<String>;
 
 /// What the slots held before an installation. `None` if a slot was empty or could not be read.
 pub(super) struct SlotsBefore {
@@ -124,12 +121,16 @@ impl SlotsBefore {
 }
 
 /// Logs the findings. The first failed check fails the installation.
-pub(super) fn conclude(target: &Target<'_>, before: &SlotsBefore, findings: Findings) -> Outcome {
+pub(super) fn conclude(
+    target: &Target<'_>,
+    before: &SlotsBefore,
+    findings: Findings,
+) -> Result<Warnings, Failure> {
     let failure = |mut result: StepResult, remedy: &str| {
         result.text = format!("{} {}", result.text, before.describe(target));
-        Outcome::Failed(Exit::failure(
-            result.with_next_step(format!("Do not reboot it. {remedy}")),
-        ))
+        Err(result
+            .with_next_step(format!("Do not reboot it. {remedy}"))
+            .into())
     };
     let check = OverridableCheck::UnconfirmedBoot;
     let mut warnings = Vec::new();
@@ -162,7 +163,7 @@ pub(super) fn conclude(target: &Target<'_>, before: &SlotsBefore, findings: Find
             }
         }
     }
-    Outcome::Installed { warnings }
+    Ok(warnings)
 }
 
 /// Whether kairos-agent has run in this Pod.

@@ -10,8 +10,8 @@ use api_types::agent::{StepResult, UpgradeOptions};
 use kairos_host::boot_loader::Slot;
 use kairos_host::commands::Commands;
 
+use crate::steps::Failure;
 use crate::steps::cause::AgentOutput;
-use crate::steps::container::Exit;
 
 const BINARY: &str = "kairos-agent";
 /// The directory that the agent copies: the root of the container without the mounts in it.
@@ -83,8 +83,8 @@ impl Installer {
         })
     }
 
-    /// Writes the image to the active or the recovery slot. Returns the failure, if there is one.
-    pub(super) fn upgrade(&self, slot: Slot) -> anyhow::Result<Option<Failure>> {
+    /// Writes the image to the active or the recovery slot.
+    pub(super) fn upgrade(&self, slot: Slot) -> Result<(), Failure> {
         self.commands.log(&format!("upgrading the {slot} system"));
         let source = format!("dir:{SOURCE}");
         let mut args: Vec<&dyn AsRef<OsStr>> = Vec::new();
@@ -104,30 +104,17 @@ impl Installer {
         let status = self
             .commands
             .follow(BINARY, &args, |line| output.push(line))?;
-        Ok((!status.success()).then(|| Failure {
+        if status.success() {
+            return Ok(());
+        }
+        Err(Failure {
             code: status
                 .code()
                 .and_then(|code| code.try_into().ok())
                 .unwrap_or(1),
             result: StepResult::plain(output.explain(status))
                 .with_next_step("Fix the cause, and retry."),
-        }))
-    }
-}
-
-/// A failed run of kairos-agent.
-pub(super) struct Failure {
-    code: u8,
-    /// The message, which starts with the cause.
-    pub(super) result: StepResult,
-}
-
-impl From<Failure> for Exit {
-    fn from(failure: Failure) -> Self {
-        Self {
-            code: failure.code,
-            result: Some(failure.result),
-        }
+        })
     }
 }
 

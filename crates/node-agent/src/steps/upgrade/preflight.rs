@@ -12,15 +12,15 @@ use super::checks::{CHECKS, CheckResult, Facts, Rejection, RejectionCode, Scope,
 use super::target::Target;
 use super::{probes, space, watchdog};
 use crate::host::passive_boot;
-use crate::steps::container::Exit;
+use crate::steps::Failure;
 
 /// Explains [`UpgradeCode::NotRunning`].
 pub(super) const HAS_LEFT_IMAGE: &str = "The node no longer runs this image or does not boot it \
     next, so its recovery system is left as it is.";
 
-pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
+pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
     if let Some(result) = skip_result(target)? {
-        return Ok(Exit::success(result));
+        return Ok(result);
     }
     let stage = target.options.stage;
     let applies = |scope: Scope| match scope {
@@ -43,15 +43,13 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         .chain(probes)
         .filter_map(|(name, result)| blocking(target, name, result))
         .collect();
-    if let Some(failure) = reject(target, rejections) {
-        return Ok(failure);
-    }
+    reject(target, rejections)?;
 
     // Any message skips the node, so only a preview gets one.
     if stage.writes_active() && target.commands.variable(ENV_PREVIEW).is_some() {
-        return Ok(Exit::success(preview(target)?));
+        return Ok(preview(target)?);
     }
-    Ok(Exit::SILENT)
+    Ok(StepResult::default())
 }
 
 fn release_file(target: &Target<'_>) -> CheckResult {
@@ -157,9 +155,9 @@ fn facts(target: &Target<'_>) -> anyhow::Result<Facts> {
     })
 }
 
-/// Logs the result of a check. Returns the container's exit status if the check blocks the upgrade.
-pub(super) fn failure(target: &Target<'_>, name: &str, result: CheckResult) -> Option<Exit> {
-    reject(target, vec![blocking(target, name, result)?])
+/// Logs the result of a check, and fails if the check blocks the upgrade.
+pub(super) fn require(target: &Target<'_>, name: &str, result: CheckResult) -> Result<(), Failure> {
+    reject(target, Vec::from_iter(blocking(target, name, result)))
 }
 
 /// Logs the result of a check, and returns its rejection unless `allow` overrides it.
@@ -183,13 +181,15 @@ fn blocking(target: &Target<'_>, name: &str, result: CheckResult) -> Option<Reje
 }
 
 /// Joins all rejections into one failure, so that the user can fix them with one edit. Fatal
-/// rejections come first, and the first rejection determines the code. Returns `None` if there is
-/// no rejection.
-fn reject(target: &Target<'_>, mut rejections: Vec<Rejection>) -> Option<Exit> {
+/// rejections come first, and the first rejection determines the code. Succeeds if there is no
+/// rejection.
+fn reject(target: &Target<'_>, mut rejections: Vec<Rejection>) -> Result<(), Failure> {
     let is_overridable =
         |rejection: &Rejection| matches!(rejection.code, RejectionCode::Overridable(_));
     rejections.sort_by_key(is_overridable);
-    let first = rejections.first()?;
+    let Some(first) = rejections.first() else {
+        return Ok(());
+    };
     let causes: Vec<&str> = rejections
         .iter()
         .map(|rejection| rejection.cause.as_str())
@@ -216,7 +216,7 @@ fn reject(target: &Target<'_>, mut rejections: Vec<Rejection>) -> Option<Exit> {
         )
     };
     let result = StepResult::new(first.code, causes.join(" ")).with_next_step(next_step);
-    Some(Exit::failure(result))
+    Err(result.into())
 }
 
 fn preview(target: &Target<'_>) -> anyhow::Result<StepResult> {

@@ -12,7 +12,7 @@ use kairos_host::release::Release;
 use ring::digest::SHA256;
 
 use super::checks::{CheckResult, Rejection, RejectionCode, fatal, overridable};
-use super::installed::{self, Finding, Outcome, SlotsBefore};
+use super::installed::{self, Finding, Findings, SlotsBefore};
 use super::space::NO_SPACE_REMEDY;
 use super::target::Target;
 use crate::host::files::write_atomically;
@@ -91,9 +91,9 @@ impl SignedFiles {
         })
     }
 
-    /// Installs the files, and checks the result. This is safe to repeat, and to interrupt at any
-    /// point.
-    pub(super) fn install(&self, target: &Target<'_>) -> anyhow::Result<Outcome> {
+    /// Installs the files, and returns what [`installed::conclude`] needs. This is safe to repeat,
+    /// and to interrupt at any point.
+    pub(super) fn install(&self, target: &Target<'_>) -> anyhow::Result<(SlotsBefore, Findings)> {
         let loader = SystemdBoot::new(&target.node_root);
         let is_running = self.policy == self.running.policy && self.running.slot == Slot::Active;
         let next_boot = target.boot_loader().next_boot()?;
@@ -117,7 +117,7 @@ impl SignedFiles {
         }
         if is_running && next_boot == Slot::Active {
             let findings = vec![("active slot", same_system(target))];
-            return Ok(installed::conclude(target, &before, findings));
+            return Ok((before, findings));
         }
         loader.upgrade(target.commands, kept, &self.new)?;
 
@@ -137,7 +137,7 @@ impl SignedFiles {
             ("boot fallback", installed::fallback(target)),
             ("other entries", self.other_entries()),
         ];
-        Ok(installed::conclude(target, &before, findings))
+        Ok((before, findings))
     }
 
     /// Warns about UKIs that are not installed. The UKIs of `--single-efi-cmdline` belong to no

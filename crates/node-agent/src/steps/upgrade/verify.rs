@@ -6,21 +6,21 @@ use kairos_host::boot::BootState;
 use super::target::{Comparison, Target};
 use super::watchdog::{self, Milestone};
 use crate::host::image_files::ImageFiles;
-use crate::steps::container::Exit;
+use crate::steps::Failure;
 use crate::steps::control_plane::{self, ComponentList};
 
 /// The next step after a fallback. It advises against a reboot, because GRUB may then try the
 /// failed system again.
 const AFTER_FALLBACK: &str = "Do not reboot it. Set spec.image to a working image.";
 
-pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
+pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
     let running = target.node.full_version();
     let wanted = target.image.full_version();
     let result = |code: UpgradeCode, text: &str| {
         StepResult::new(code, text).with_version(running.as_deref())
     };
     let failure = |code, cause: &str, next_step: &str| {
-        Ok(Exit::failure(result(code, cause).with_next_step(next_step)))
+        Err(result(code, cause).with_next_step(next_step).into())
     };
     // Two builds may have the same version, which then tells neither of them apart.
     let (new, previous) = if wanted == running && target.boot.state == BootState::Passive {
@@ -92,7 +92,7 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
                      intended, add {check} to spec.allow, and retry."
                 );
                 let result = StepResult::new(check, cause).with_version(running.as_deref());
-                return Ok(Exit::failure(result.with_next_step(next_step)));
+                return Err(result.with_next_step(next_step).into());
             }
             Some(cause)
         }
@@ -111,10 +111,10 @@ pub(super) fn run(target: &Target<'_>) -> anyhow::Result<Exit> {
         return failure(UpgradeCode::NoNetwork, &cause, &next_step);
     }
     let success = |text| {
-        Ok(Exit::success(StepResult {
+        Ok(StepResult {
             warning,
             ..result(UpgradeCode::Upgraded, text)
-        }))
+        })
     };
     match (state, comparison) {
         (BootState::Unknown, Comparison::Unknown) => failure(

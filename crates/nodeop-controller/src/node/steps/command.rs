@@ -225,8 +225,7 @@ fn failed(
         (terminated.exit_code == i32::from(OTHER_BOOT)).then_some(terminated)
     });
     if let Some(terminated) = in_other_boot {
-        let mut why = Explanation::from(result(terminated));
-        why.cause = why.cause.replacen("node-agent: ", "", 1);
+        let why = Explanation::from(result(terminated));
         set_warning(entry, NodeReason::Rebooted, None);
         return StepOutcome::failed(FailureReason::Rebooted, why);
     }
