@@ -6,19 +6,23 @@ use std::fs::File;
 use std::io::{self, BufReader, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::output::{ToolOutput, read_line};
+use crate::timeout::within;
 
-/// The environment in which commands run. They have no timeout of their own, because the Pod that
+/// The environment in which commands run. By default they have no timeout, because the Pod that
 /// runs them has a deadline.
 #[derive(Clone, Debug)]
 pub struct Commands {
     variables: BTreeMap<OsString, OsString>,
     log: Arc<File>,
+    timeout: Option<Duration>,
 }
 
 impl Commands {
@@ -27,6 +31,7 @@ impl Commands {
         let commands = Self {
             variables: variables.into_iter().collect(),
             log: Arc::new(log),
+            timeout: None,
         };
         // The output of some commands is parsed, so it must not be translated.
         commands.with_variable("LC_ALL", "C")
@@ -40,6 +45,16 @@ impl Commands {
             .variables
             .insert(name.into(), value.as_ref().into());
         commands
+    }
+
+    /// Returns a copy that kills a command after this time, and lets it fail. That applies to every
+    /// method except [`Self::status`] and [`Self::follow`], which are for long commands in a Pod.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            timeout: Some(timeout),
+            ..self.clone()
+        }
     }
 
     /// Returns the value of an environment variable, unless it is unset or not UTF-8.
@@ -99,35 +114,61 @@ impl Commands {
     /// Runs a command that must succeed. The error quotes its first line, which is where commands
     /// such as `mount` give the cause.
     pub fn run(&self, binary: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<()> {
-        let mut cause = None;
-        let status = self.follow(binary, args, |line| {
-            cause.get_or_insert_with(|| format!(": {:.200}", line.trim_end_matches('.')));
-        })?;
-        let cause = cause.unwrap_or_default();
+        let (status, output) = self.collect(binary, args)?;
+        let mut lines = output.stderr.lines().chain(output.stdout.lines());
+        lines.clone().for_each(|line| self.log(line));
+        let cause = lines
+            .next()
+            .map(|line| format!(": {:.200}", line.trim_end_matches('.')))
+            .unwrap_or_default();
         ensure!(status.success(), "{binary} failed with {status}{cause}");
         Ok(())
     }
 
     /// Runs a command that must succeed, and returns its standard output.
     pub fn output(&self, binary: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<String> {
-        let output = self.command(binary, args)?.output();
-        let output = output.with_context(|| format!("failed to run {binary}"))?;
-        ensure!(
-            output.status.success(),
-            "{binary} failed with {}",
-            output.status
-        );
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        let (status, output) = self.collect(binary, args)?;
+        output.stderr.lines().for_each(|line| self.log(line));
+        ensure!(status.success(), "{binary} failed with {status}");
+        Ok(output.stdout)
     }
 
     /// Runs a command that may fail or be missing. Returns its output, and logs nothing.
     pub fn probe(&self, binary: &str, args: &[&dyn AsRef<OsStr>]) -> Probe {
-        let command = self.command(binary, args).ok();
-        let output = command.and_then(|mut command| command.stderr(Stdio::piped()).output().ok());
-        output.map_or_else(Probe::default, |output| Probe {
-            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
-            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-        })
+        self.collect(binary, args)
+            .map(|(_, output)| output)
+            .unwrap_or_default()
+    }
+
+    /// Runs a command until it ends or times out.
+    fn collect(
+        &self,
+        binary: &str,
+        args: &[&dyn AsRef<OsStr>],
+    ) -> anyhow::Result<(ExitStatus, Probe)> {
+        let failed = || format!("failed to run {binary}");
+        let child = self
+            .command(binary, args)?
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .with_context(failed)?;
+        let process = Pid::from_child(&child);
+        let ended = match self.timeout {
+            None => child.wait_with_output(),
+            Some(timeout) => within(timeout, || child.wait_with_output()).inspect_err(|_| {
+                // The abandoned thread reaps the process, if it ever ends.
+                kill_process(process, Signal::KILL).ok();
+            }),
+        };
+        let Output {
+            status,
+            stdout,
+            stderr,
+        } = ended.with_context(failed)?;
+        let [stdout, stderr] =
+            [stdout, stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        Ok((status, Probe { stdout, stderr }))
     }
 
     fn command(&self, binary: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<Command> {
@@ -156,5 +197,28 @@ impl Probe {
     /// Returns `true` if the command has printed this flag or key.
     pub fn mentions(&self, name: &str) -> bool {
         self.stdout.contains(name) || self.stderr.contains(name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::AsRawFd as _;
+
+    use super::*;
+
+    #[test]
+    fn hanging_command_is_killed() {
+        let commands = Commands::new(std::env::vars_os(), tempfile::tempfile().unwrap());
+        let (mut pipe, writer) = io::pipe().unwrap();
+        // The pipe ends only when the command, which opens it too, has gone.
+        let path = format!("/proc/{}/fd/{}", std::process::id(), writer.as_raw_fd());
+        let script = format!("exec sleep 100000 3> {path}");
+        let error = commands
+            .with_timeout(Duration::from_millis(500))
+            .run("sh", &[&"-c", &script])
+            .unwrap_err();
+        assert!(format!("{error:#}").contains("has not ended"), "{error:#}");
+        drop(writer);
+        io::copy(&mut pipe, &mut io::sink()).unwrap();
     }
 }

@@ -16,6 +16,7 @@
 //! | [`boot_loader`] | reads and changes which image boots next |
 //! | [`commands`] | finds and runs external commands |
 //! | [`output`] | reads the output of a running command |
+//! | [`timeout`] | gives up on a blocking call |
 
 pub mod boot;
 pub mod boot_loader;
@@ -24,6 +25,7 @@ pub mod digest;
 pub mod output;
 pub mod release;
 pub mod root;
+pub mod timeout;
 pub mod version;
 
 #[cfg(test)]
