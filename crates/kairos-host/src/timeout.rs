@@ -5,6 +5,9 @@ use std::sync::mpsc;
 use std::time::Duration;
 use std::{io, thread};
 
+/// Time in which a working disk has synced a file or a file system.
+pub const SYNC_TIMEOUT: Duration = Duration::from_mins(2);
+
 /// Runs `work` on another thread, and abandons that thread after `timeout`.
 ///
 /// # Errors

@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use super::interface::{BootLoader, ImageId, Slot};
 use crate::commands::Commands;
 use crate::root::HostRoot;
+use crate::timeout::{SYNC_TIMEOUT, within};
 
 /// Where a host mounts the partition with the active and the passive image, read-only. A host that
 /// has booted its recovery image mounts the recovery partition there.
@@ -21,7 +22,7 @@ pub const ACTIVE_ENTRY: &str = "cos";
 /// does so from the second boot of a new image, and clears them when the node has proven itself.
 const PRECAUTION: &str = "run/rollback-watchdog/precaution";
 /// Exists once a rollback has begun to set the same variables. The watchdog then leaves them set.
-pub const ROLLBACK: &str = "run/rollback-watchdog/rollback";
+const ROLLBACK: &str = "run/rollback-watchdog/rollback";
 
 /// GRUB reads only the first of these environment blocks that exists.
 const ENVIRONMENTS: [&str; 3] = [
@@ -91,15 +92,145 @@ fn slot_for_entry(entry: Option<&str>) -> Slot {
     }
 }
 
-/// The GRUB installation of a host.
+/// Returns the name of the command that edits environment blocks, if it is installed.
+pub fn editor(commands: &Commands) -> Option<&'static str> {
+    // Alpine uses the second name.
+    ["grub2-editenv", "grub-editenv"]
+        .into_iter()
+        .find(|name| commands.find(name).is_some())
+}
+
+/// Who has a claim on the variables that select the passive image, in the current boot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FallbackOwner {
+    /// The rollback watchdog keeps them set as a precaution, and clears them when it ends.
+    Watchdog,
+    /// A rollback has begun to set them, and they have to stay set.
+    Rollback,
+}
+
+/// The GRUB installation of a host. The methods that take `commands` need `mount` and [`editor`].
 #[derive(Debug)]
 pub struct Grub<'a> {
     host: &'a HostRoot,
 }
 
 impl<'a> Grub<'a> {
-    pub(super) fn new(host: &'a HostRoot) -> Self {
+    /// Returns the installation of this host. [`super::detect`] tells whether it boots by GRUB.
+    pub fn new(host: &'a HostRoot) -> Self {
         Self { host }
+    }
+
+    /// Returns `true` if kairos-agent is writing an image at this moment.
+    pub fn is_being_upgraded(&self) -> bool {
+        self.host.exists(&format!("{STATE}/cOS/transition.img")) && self.is_state_writable()
+    }
+
+    /// Returns `None` if neither a watchdog nor a rollback has touched the variables in this boot.
+    pub fn fallback_owner(&self) -> Option<FallbackOwner> {
+        if self.host.exists(ROLLBACK) {
+            Some(FallbackOwner::Rollback)
+        } else if self.host.exists(PRECAUTION) {
+            Some(FallbackOwner::Watchdog)
+        } else {
+            None
+        }
+    }
+
+    /// Tells a watchdog that runs in this boot about a rollback, before that changes the variables.
+    /// The watchdog then neither reboots the host in the next minutes, nor clears the variables
+    /// when it ends. It stays armed in case the rollback gets no further.
+    pub fn announce_rollback(&self) {
+        // The directory is missing if no watchdog runs.
+        drop(fs::write(self.host.join(ROLLBACK), ""));
+    }
+
+    /// Selects the passive image for the next boot, without making that a fallback for
+    /// [`BootLoader::has_fallen_back`]. Writes the variables only if they are not set.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `/run` or the state partition cannot be written, or a command is missing.
+    pub fn set_precaution(&self, commands: &Commands) -> anyhow::Result<()> {
+        fs::write(self.host.join(PRECAUTION), "")
+            .with_context(|| format!("failed to write /{PRECAUTION}"))?;
+        if self.is_marked_as_failed().unwrap_or(false) {
+            return Ok(());
+        }
+        self.fall_back(commands)
+    }
+
+    /// Undoes [`Self::set_precaution`], so that the next boot uses the active image.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the state partition cannot be written, or a command is missing.
+    pub fn clear_precaution(&self, commands: &Commands) -> anyhow::Result<()> {
+        self.edit(commands, |editor| self.set_assessment(commands, editor, ""))?;
+        self.forget_precaution();
+        Ok(())
+    }
+
+    /// Stops treating the variables as a precaution, and leaves them as they are.
+    pub fn forget_precaution(&self) {
+        drop(fs::remove_file(self.host.join(PRECAUTION)));
+    }
+
+    /// Calls `write` while the state partition is writable. A failure to make it read-only again
+    /// is only logged, because the change has succeeded.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of `write`, or that of the `mount` which makes the partition writable.
+    pub fn with_writable_state(
+        &self,
+        commands: &Commands,
+        write: impl FnOnce() -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        // If an upgrade has remounted the partition read-write, it must stay writable.
+        if self.is_state_writable() {
+            return write();
+        }
+        let state = self.host.join(STATE);
+        commands.run("mount", &[&"-o", &"remount,rw", &state])?;
+        let written = write();
+        if let Err(error) = commands.run("mount", &[&"-o", &"remount,ro", &state]) {
+            commands.log(&format!(
+                "failed to make the state partition read-only again: {error:#}"
+            ));
+        }
+        written
+    }
+
+    /// Calls `edit` with the name of the editor, and makes its changes survive a power failure.
+    fn edit(
+        &self,
+        commands: &Commands,
+        edit: impl FnOnce(&str) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let editor =
+            editor(commands).context("neither grub2-editenv nor grub-editenv is installed")?;
+        self.with_writable_state(commands, || {
+            let edited = edit(editor);
+            for path in ENVIRONMENTS.into_iter().chain([ASSESSMENT]) {
+                let path = self.host.join(path);
+                drop(within(SYNC_TIMEOUT, || File::open(path)?.sync_all()));
+            }
+            edited
+        })
+    }
+
+    fn set_assessment(&self, commands: &Commands, editor: &str, value: &str) -> anyhow::Result<()> {
+        let [enabled, tentative] = ASSESSMENT_VARIABLES.map(|name| format!("{name}={value}"));
+        let assessment = self.host.join(ASSESSMENT);
+        commands.run(editor, &[&assessment, &"set", &enabled, &tentative])
+    }
+
+    fn is_marked_as_failed(&self) -> anyhow::Result<bool> {
+        let assessment = self.host.read_text(ASSESSMENT)?.unwrap_or_default();
+        Ok(ASSESSMENT_VARIABLES
+            .iter()
+            .all(|name| variable(&assessment, name) == Some("yes")))
     }
 
     fn environment(&self) -> anyhow::Result<String> {
@@ -124,9 +255,7 @@ impl<'a> Grub<'a> {
     /// Writes the variables that GRUB itself sets after a failed boot. `saved_entry` is not used,
     /// because it would outlive an upgrade.
     fn mark_as_failed(&self, commands: &Commands, editor: &str) -> anyhow::Result<()> {
-        let [enabled, tentative] = ASSESSMENT_VARIABLES.map(|name| format!("{name}=yes"));
-        let assessment = self.host.join(ASSESSMENT);
-        commands.run(editor, &[&assessment, &"set", &enabled, &tentative])?;
+        self.set_assessment(commands, editor, "yes")?;
         // An entry for the next boot would take precedence over the assessment.
         for path in ENVIRONMENTS.map(|path| self.host.join(path)) {
             if path.is_file() {
@@ -165,38 +294,11 @@ impl BootLoader for Grub<'_> {
     }
 
     fn has_fallen_back(&self) -> anyhow::Result<bool> {
-        if self.host.exists(PRECAUTION) && !self.host.exists(ROLLBACK) {
-            return Ok(false);
-        }
-        let assessment = self.host.read_text(ASSESSMENT)?.unwrap_or_default();
-        Ok(ASSESSMENT_VARIABLES
-            .iter()
-            .all(|name| variable(&assessment, name) == Some("yes")))
+        Ok(self.fallback_owner() != Some(FallbackOwner::Watchdog) && self.is_marked_as_failed()?)
     }
 
     fn fall_back(&self, commands: &Commands) -> anyhow::Result<()> {
-        // Alpine uses the second name.
-        let editor = ["grub2-editenv", "grub-editenv"]
-            .into_iter()
-            .find(|name| commands.find(name).is_some())
-            .context("neither grub2-editenv nor grub-editenv is installed")?;
-        let state = self.host.join(STATE);
-        // If an upgrade has remounted the partition read-write, it must stay writable.
-        let is_read_only = !self.is_state_writable();
-        if is_read_only {
-            commands.run("mount", &[&"-o", &"remount,rw", &state])?;
-        }
-        let marked = self.mark_as_failed(commands, editor);
-        // The change must survive a power failure before the reboot.
-        for path in ENVIRONMENTS.into_iter().chain([ASSESSMENT]) {
-            drop(File::open(self.host.join(path)).and_then(|file| file.sync_all()));
-        }
-        if is_read_only && let Err(error) = commands.run("mount", &[&"-o", &"remount,ro", &state]) {
-            commands.log(&format!(
-                "failed to make the state partition read-only again: {error:#}"
-            ));
-        }
-        marked
+        self.edit(commands, |editor| self.mark_as_failed(commands, editor))
     }
 }
 

@@ -1,5 +1,7 @@
 //! What every boot loader offers.
 
+use std::fmt;
+
 use strum::{AsRefStr, Display};
 
 use crate::commands::Commands;
@@ -19,6 +21,15 @@ pub enum Slot {
 /// Identifies what a slot contains. Every upgrade writes an image with a new ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageId(pub Vec<u8>);
+
+/// Formats the ID in hexadecimal.
+impl fmt::Display for ImageId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0
+            .iter()
+            .try_for_each(|byte| write!(formatter, "{byte:02x}"))
+    }
+}
 
 /// What upgrades and rollbacks need from a boot loader.
 pub trait BootLoader {

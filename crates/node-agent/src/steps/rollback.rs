@@ -22,7 +22,6 @@ use crate::host::trusted_boot::RunningSystem;
 use crate::steps::Failure;
 use crate::steps::container::Container;
 use crate::steps::control_plane::{self, ComponentList};
-use crate::steps::upgrade::watchdog;
 
 /// Length of `sha256:` and twelve digits.
 const SHORT_DIGEST_LENGTH: usize = 19;
@@ -72,7 +71,7 @@ pub fn run(args: &RollbackArgs, container: &Container<'_>) -> Result<StepResult,
             if boot.is_trusted() {
                 passive_uki(&host, &boot)?;
             }
-            watchdog::announce_rollback(&host);
+            grub::Grub::new(&host).announce_rollback();
             if let Err(error) = loader.fall_back(&commands) {
                 return Err(Failure::new(
                     format!("The boot entry could not be changed: {error:#}."),

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use api_types::agent::{NodeRole, WatchdogBlocker};
 use api_types::names::{ENV_NODE_NAME, ENV_VERIFY_TIMEOUT_SECONDS};
-use kairos_host::boot_loader::grub;
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 
@@ -181,14 +180,6 @@ pub(crate) fn start(host: &HostRoot, commands: &Commands, arguments: &str) -> an
 pub(super) fn disarm(target: &Target<'_>) {
     hooks::remove(&target.node_root, HOOK);
     drop(fs::remove_dir_all(target.node_root.join(STATE_DIRECTORY)));
-}
-
-/// Tells a watchdog that runs in this boot about a rollback, before that changes the boot
-/// variables. The watchdog then neither reboots the node in the next minutes, nor resets those
-/// variables when it ends. It stays armed in case the rollback gets no further.
-pub(crate) fn announce_rollback(host: &HostRoot) {
-    // The directory is missing if no watchdog runs.
-    drop(fs::write(host.join(grub::ROLLBACK), ""));
 }
 
 /// Returns the systemd unit. It has no default dependencies, so that it also starts if a later
