@@ -339,6 +339,10 @@ pub enum WatchdogBlocker {
     NoCurl,
     /// The image has no nsenter, which the trial of the watchdog needs.
     NoNsenter,
+    /// The image cannot change GRUB's variables, because it has no mount or no grub2-editenv.
+    NoGrubTools,
+    /// The copy of the node agent could not be written, or has failed its trial.
+    WatchdogUnusable,
     /// In its trial before the reboot, the watchdog did not see that the node is Ready.
     NodeUnreadable,
     /// The cloud config that starts the watchdog cannot be written.
@@ -357,6 +361,10 @@ impl WatchdogBlocker {
             Self::OldKairos => "its version of Kairos can boot the previous image only once",
             Self::NoCurl => "the image has no curl",
             Self::NoNsenter => "the image has no nsenter",
+            Self::NoGrubTools => "the image has no mount or no grub2-editenv",
+            Self::WatchdogUnusable => {
+                "the watchdog could not be stored on its state partition, or does not run there"
+            }
             Self::NodeUnreadable => {
                 "the certificate of its kubelet does not show whether it is Ready"
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, BufReader, Write as _};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Output, Stdio};
@@ -35,6 +36,17 @@ impl Commands {
         };
         // The output of some commands is parsed, so it must not be translated.
         commands.with_variable("LC_ALL", "C")
+    }
+
+    /// Commands get the environment of this process, and write their output to its standard error.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the process cannot open another file.
+    pub fn inherit() -> anyhow::Result<Self> {
+        let log = io::stderr().as_fd().try_clone_to_owned();
+        let log = log.context("failed to open the log")?;
+        Ok(Self::new(std::env::vars_os(), log.into()))
     }
 
     /// Returns a copy in which this variable is set.

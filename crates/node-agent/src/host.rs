@@ -2,20 +2,27 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | [`hooks`] | installs the cloud configs that act in later boots |
-//! | [`image_files`] | gives the previous image its files in persistent directories back |
-//! | [`last_upgrade`] | records what the last upgrade has left in the slots |
-//! | [`datastore`] | decides whether the previous image can read the node's datastore |
-//! | [`passive_boot`] | finds the extensions and kernel arguments that the previous image lacks |
-//! | [`trusted_boot`], [`pe`] | decide whether a node with Trusted Boot can start a signed file |
-//! | [`files`], [`log`] | write files and log lines |
+//! | `hooks` | installs the cloud configs that act in later boots |
+//! | [`plan`] | tells the watchdog what to guard, in its hook |
+//! | `notes` | what the watchdog remembers across boots, and reports to the steps |
+//! | `configuration` | saves and restores the configuration, and has the state of a NodeOp's change |
+//! | `image_files` | gives the previous image its files in persistent directories back |
+//! | `last_upgrade` | records what the last upgrade has left in the slots |
+//! | `datastore` | decides whether the previous image can read the node's datastore |
+//! | `passive_boot` | finds the extensions and kernel arguments that the previous image lacks |
+//! | `trusted_boot`, `pe` | decide whether a node with Trusted Boot can start a signed file |
+//! | `files`, `commands`, `log` | write files, find the node's commands, and write log lines |
 
+pub(crate) mod commands;
+pub(crate) mod configuration;
 pub(crate) mod datastore;
 pub(crate) mod files;
 pub(crate) mod hooks;
 pub(crate) mod image_files;
 pub(crate) mod last_upgrade;
 pub(crate) mod log;
+pub(crate) mod notes;
 pub(crate) mod passive_boot;
 pub(crate) mod pe;
+pub mod plan;
 pub(crate) mod trusted_boot;

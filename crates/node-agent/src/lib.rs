@@ -6,14 +6,14 @@
 //! | --- | --- |
 //! | [`steps`] | what the nodeop-controller runs in Pods, with one subcommand per container |
 //! | [`at_boot`] | what the node runs by itself, from a copy of this binary that a step has left there |
-//! | `host` | what both know about the node: its files, and those that the agent keeps there |
+//! | [`host`] | what both know about the node: its files, and those that the agent keeps there |
 //!
 //! `steps` and `at_boot` use `host`, and never each other. Release files, the boot state and the
 //! boot loader are accessed through [`kairos_host`]. See `docs/decisions/nodeop.md` and
 //! `docs/decisions/upgrades.md` for the design.
 
 pub mod at_boot;
-mod host;
+pub mod host;
 pub mod steps;
 
 use std::process::ExitCode;
@@ -48,6 +48,9 @@ pub enum Step {
     Rollback(rollback::RollbackArgs),
     /// Runs one step of the fallback for a NodeOp's change.
     Configuration(configuration::ConfigurationArgs),
+    /// Undoes an upgrade or a NodeOp's change unless the node works with it. Runs on the node.
+    #[command(subcommand)]
+    Watchdog(at_boot::watchdog::Command),
     /// Takes back the files of a newer image. Runs on a node that has booted its passive image.
     RestoreFiles,
     /// Executes a host command, chrooted into the host's mounted root file system.
@@ -77,6 +80,7 @@ pub fn main() -> anyhow::Result<ExitCode> {
         Step::Copy(args) => image::copy(args).map(succeeded),
         Step::Chroot(args) => chroot::run(args).map(succeeded),
         Step::Enter(args) => enter::run(args).map(succeeded),
+        Step::Watchdog(command) => at_boot::watchdog::run(command).map(succeeded),
         Step::RestoreFiles => at_boot::restore_files().map(succeeded),
     }
 }

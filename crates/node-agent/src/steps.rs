@@ -10,6 +10,7 @@
 //! | [`upgrade`] | installs the container's image on the node, and arms the rollback watchdog |
 //! | [`rollback`] | makes the node boot its passive image |
 //! | [`configuration`] | lets a NodeOp's change undo itself, with the same watchdog |
+//! | `watchdog` | what both need to arm the watchdog, and to read its reports |
 //! | `control_plane` | finds the control-plane components that have to be back after an upgrade |
 //! | `failure`, `cause` | how a step fails, and the cause of a failed write |
 //! | [`container`] | the environment of a step, which tests replace |
@@ -27,5 +28,6 @@ mod power;
 pub mod reboot;
 pub mod rollback;
 pub mod upgrade;
+mod watchdog;
 
 pub use failure::Failure;

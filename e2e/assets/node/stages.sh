@@ -33,15 +33,17 @@ run_cloud_config() {
 
 start_watchdog() {
     [ -z "${watchdog:-}" ] || kill "$watchdog" 2> /dev/null
-    command=$(sed -n 's/^ExecStart=//p' /run/systemd/system/rollback-watchdog.service)
+    unit=/run/systemd/system/rollback-watchdog.service
+    [ -e "$(sed -n 's/^ConditionPathExists=//p' "$unit")" ] || return 0
     # The real times are five minutes or more. They are shortened only where the node cannot
     # succeed, so that a slow machine makes nothing good fall back.
+    plan=/run/rollback-watchdog/plan.json
     if [ -e /run/starts-no-pod ]; then
-        command=$(echo "$command" | sed 's/ watch \([0-9]*\) [0-9]* / watch \1 4 /')
+        sed -i 's/"verifySeconds":[0-9]*/"verifySeconds":4/' "$plan"
     elif grep -qs no-such-flag /etc/systemd/kubelet.flags; then
-        command=$(echo "$command" | sed 's/ watch [0-9]* / watch 4 /')
+        sed -i 's/"joinSeconds":[0-9]*/"joinSeconds":4/' "$plan"
     fi
-    $command >> /var/log/watchdog.log 2>&1 < /dev/null &
+    sh -c "exec $(sed -n 's/^ExecStart=//p' "$unit")" >> /var/log/watchdog.log 2>&1 < /dev/null &
     watchdog=$!
 }
 

@@ -31,6 +31,13 @@ done
 exec chroot "$HOST_DIR" "${0##*/}" "$@"
 "#;
 
+/// Stands in for `mount`. The state partition of a test node is a directory, so remounting it would
+/// change a file system of the machine.
+const MOUNT: &str = r#"#!/bin/sh
+case $* in *remount*) exit ;; esac
+exec /bin/mount "$@"
+"#;
+
 /// The result of an upgrade to an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Upgrade {
@@ -82,7 +89,9 @@ pub fn kairos(busybox: Image, release: &str, upgrade: Upgrade) -> anyhow::Result
 pub fn with_watchdog_commands(kairos: Image) -> anyhow::Result<Image> {
     kairos
         .file("bin/systemctl", 0o755, b"")?
-        .file("bin/cksum", 0o755, NODE_COMMAND.as_bytes())?
+        .file("bin/grub-editenv", 0o755, b"")?
+        .directory("sbin", 0o755)?
+        .file("sbin/mount", 0o755, MOUNT.as_bytes())?
         .file("bin/curl", 0o755, NODE_COMMAND.as_bytes())
 }
 

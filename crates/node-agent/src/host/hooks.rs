@@ -4,11 +4,10 @@ use std::{fs, io};
 
 use kairos_host::root::HostRoot;
 
-use crate::host::files::write_atomically;
+use crate::host::files::{OEM, write_atomically};
 
-const OEM: &str = "oem";
 /// Kairos skips a whole directory if one of its files is invalid, so each hook has a copy here.
-const SECOND_DIRECTORY: &str = "usr/local/cloud-config";
+pub(crate) const SECOND_DIRECTORY: &str = "usr/local/cloud-config";
 
 /// Writes the hook with this file name. Only the copy in `/oem` is required.
 pub(crate) fn install(host: &HostRoot, name: &str, config: &str) -> io::Result<()> {

@@ -41,19 +41,19 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use walkdir::WalkDir;
 
-use crate::host::files::write_atomically;
+use crate::host::files::{unless_missing, write_atomically};
 use crate::host::hooks;
 use crate::host::log::log;
 
 /// Where Kairos keeps the persistent directories, such as `etc-systemd.bind`.
-const STATE: &str = "usr/local/.state";
+pub(super) const STATE: &str = "usr/local/.state";
 const LIST: &str = "list.json";
 /// The node's versions, with the same paths as in [`STATE`].
 const SAVED: &str = "saved";
 /// The files that were taken back, with the same paths as in [`STATE`].
 const REJECTED: &str = "rejected";
 const AGENT: &str = "node-agent";
-const HOOK: &str = "95_image_files.yaml";
+pub(super) const HOOK: &str = "95_image_files.yaml";
 /// Maximum size of the files that are kept for one persistent directory.
 const MAX_BYTES: u64 = 64_000_000;
 /// The size with which a smaller file counts, so that the number of files is bounded too.
@@ -386,13 +386,6 @@ stages:
         - {DIRECTORY}/{AGENT} restore-files
 "
     )
-}
-
-fn unless_missing(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
 }
 
 #[cfg(test)]

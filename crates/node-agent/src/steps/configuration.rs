@@ -3,14 +3,7 @@
 //!
 //! Each step is an init container. `check` runs before the drain. `arm` runs before the command: it
 //! saves the configuration, and starts the rollback watchdog. `confirm` runs after the reboot.
-//!
-//! The state of the change is the name of one file, the *marker*, which contains the NodeOp. Both
-//! sides rename it, so a change cannot be confirmed and restored too:
-//!
-//! ```text
-//! armed --(confirm)--> confirmed
-//!   \---(watchdog)---> restoring --(next boot)--> restored
-//! ```
+//! `host::configuration` explains the marker, which lets only one of the two sides act.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -18,18 +11,25 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use api_types::agent::{
-    CONFIGURATION_DIRECTORY as DIRECTORY, MARKER_DIRECTORY, StepResult, UpgradeCode,
+    AGENT_PATH, CONFIGURATION_DIRECTORY as DIRECTORY, MARKER_DIRECTORY, StepResult, UpgradeCode,
 };
 use api_types::names::ENV_NODE_NAME;
 use kairos_host::commands::Commands;
 use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
-use strum::{Display, EnumIter, IntoEnumIterator as _};
 
-use crate::host::files::write_atomically;
+use crate::host::commands::SYSTEM_PATH;
+use crate::host::configuration::{self, Marker, REJECTED, SAVED};
+use crate::host::files::{OEM, write_atomically, write_executable};
+use crate::host::hooks;
+use crate::host::notes::{Note, Notes};
+use crate::host::plan::{
+    BINARY_FOR_CONFIGURATION, Change, HOOK, Plan, Probe, RUNNING_PLAN, RUNTIME_DIRECTORY, UNIT,
+    UNIT_DIRECTORY,
+};
 use crate::steps::Failure;
-use crate::steps::container::{Container, NODE_PATH};
-use crate::steps::upgrade::watchdog;
+use crate::steps::container::Container;
+use crate::steps::watchdog::{GatewayCheck, Trial, TrialError, wait_for_gateway};
 
 /// The commands of the watchdog that a minimal system may lack.
 const COMMANDS: [&str; 4] = ["sh", "curl", "rsync", "systemctl"];
@@ -38,6 +38,7 @@ const INTERVAL_SECONDS: u32 = 5;
 const OTHER_WATCHDOG_SECONDS: u32 = 600;
 /// Maximum wait for the reboot of a node that is restoring.
 const REBOOT_SECONDS: u32 = 600;
+const CHECK_SPACE: &str = "Check the space on the persistent partition.";
 const WITHOUT_FALLBACK: &str =
     "To change the node without a fallback, remove fallbackAfterSeconds.";
 
@@ -65,27 +66,6 @@ pub enum Step {
     Arm,
     /// Keeps the change, or fails if the node has undone it.
     Confirm,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter)]
-#[strum(serialize_all = "lowercase")]
-enum Marker {
-    Armed,
-    Confirmed,
-    Restoring,
-    Restored,
-}
-
-impl Marker {
-    fn path(self) -> String {
-        format!("{MARKER_DIRECTORY}/{self}")
-    }
-
-    /// Returns `None` if the node has no marker of this NodeOp. The states are tried in the order
-    /// of the renames, so a rename in between cannot hide the marker.
-    fn read(host: &HostRoot, owner: &str) -> Option<Self> {
-        Self::iter().find(|marker| watchdog::read(host, &marker.path()) == owner)
-    }
 }
 
 /// Runs one step.
@@ -117,7 +97,7 @@ fn wait_until(container: &Container<'_>, seconds: u32, condition: impl Fn() -> b
 fn check(container: &Container<'_>) -> Result<(), Failure> {
     let host = HostRoot::open(container.host_directory()?)?;
     let is_missing = |command: &&str| {
-        !NODE_PATH
+        !SYSTEM_PATH
             .iter()
             .any(|directory| host.exists(&format!("{directory}/{command}")))
     };
@@ -135,95 +115,167 @@ fn check(container: &Container<'_>) -> Result<(), Failure> {
 }
 
 fn arm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Failure> {
+    // The change of the root hides this file.
+    let agent = fs::read(container.root.join(AGENT_PATH.trim_start_matches('/')))
+        .with_context(|| format!("failed to read {AGENT_PATH}"))?;
     let (host, commands) = container.enter_host()?;
-    match Marker::read(&host, &args.owner) {
+    match Marker::read(&host, &args.owner)? {
         Some(Marker::Restoring | Marker::Restored) => {
             return Err(fell_back(args, container, &host));
         }
         // An earlier Pod of the Job may have changed the node, so its copy is the one to keep.
         Some(Marker::Armed | Marker::Confirmed) => {}
-        None => save(args, container, &host, &commands)?,
+        None => {
+            wait_for_other_watchdog(container, &host)?;
+            let probe = try_watchdog(container, &host, &commands, &agent)?;
+            save(args, &host, &commands, &probe).map_err(|error| not_saved(&error))?;
+        }
     }
-    // The time and the boots count from the boot in which the command runs.
-    let boots = format!("{}\n", host.boot_id()?);
-    write_atomically(&host.join(DIRECTORY).join("boots"), boots.as_bytes())
-        .context("failed to record the boot")?;
-    let facts = watchdog::read(&host, &format!("{DIRECTORY}/facts"));
-    let seconds = args.seconds;
-    let arguments = format!("{seconds} {seconds} {facts} configuration {}", args.owner);
-    let started = watchdog::start(&host, &commands, &arguments);
-    container.kernel.sync();
-    started.map_err(|error| {
-        let cause = format!("The watchdog could not be started: {error:#}.");
-        Failure::new(cause, WITHOUT_FALLBACK)
+    let started = start(args, container, &host, &commands);
+    if started.is_err() {
+        // Only a running watchdog removes its hook, which could otherwise act weeks later.
+        hooks::remove(&host, HOOK);
+    }
+    container.sync(&host);
+    started.map_err(|error| not_started(&error))
+}
+
+fn not_saved(error: &anyhow::Error) -> Failure {
+    let cause = format!("The configuration could not be saved in {DIRECTORY}: {error:#}.");
+    Failure::new(cause, CHECK_SPACE)
+}
+
+fn not_started(error: &anyhow::Error) -> Failure {
+    let cause = format!("The watchdog could not be started: {error:#}.");
+    Failure::new(cause, WITHOUT_FALLBACK)
+}
+
+fn wait_for_other_watchdog(container: &Container<'_>, host: &HostRoot) -> Result<(), Failure> {
+    let hook = format!("/{OEM}/{HOOK}");
+    // A reset of Kairos keeps /oem, but not the binary that would remove the hook.
+    let is_free = || match Plan::read(host) {
+        Ok(Some(plan)) => !host.exists(plan.change.binary()),
+        Ok(None) | Err(_) => !host.exists(&hook),
+    };
+    if wait_until(container, OTHER_WATCHDOG_SECONDS, is_free) {
+        // Otherwise, the binary that this NodeOp is about to write would bring it back to life.
+        hooks::remove(host, HOOK);
+        return Ok(());
+    }
+    Err(Failure::new(
+        format!("The watchdog of another operation is still armed, in {hook}."),
+        "Finish or undo that operation, or remove that file to give up its fallback.",
+    ))
+}
+
+/// Copies the binary `agent` to the node, and runs the watchdog's trial from there.
+fn try_watchdog(
+    container: &Container<'_>,
+    host: &HostRoot,
+    commands: &Commands,
+    agent: &[u8],
+) -> Result<Probe, Failure> {
+    let binary = host.join(BINARY_FOR_CONFIGURATION);
+    fs::create_dir_all(binary.parent().unwrap_or(&binary))
+        .and_then(|()| write_executable(&binary, agent))
+        .map_err(|error| {
+            let cause =
+                format!("The watchdog could not be copied to {BINARY_FOR_CONFIGURATION}: {error}.");
+            Failure::new(cause, CHECK_SPACE)
+        })?;
+    let trial = Trial {
+        container,
+        commands,
+        host,
+        binary: BINARY_FOR_CONFIGURATION,
+        node: container.variable(ENV_NODE_NAME)?,
+    };
+    trial.run(&[]).map_err(|error| match error {
+        TrialError::Unusable(error) => not_started(&error),
+        TrialError::NodeUnreadable => Failure::new(
+            "The node cannot undo a change, because the certificate of its kubelet does not show \
+             whether it is Ready.",
+            WITHOUT_FALLBACK,
+        ),
     })
 }
 
-/// Runs the watchdog's trial, and saves the configuration. The marker comes last.
+/// Saves the configuration, and the result of the trial. The marker comes last.
 fn save(
+    args: &ConfigurationArgs,
+    host: &HostRoot,
+    commands: &Commands,
+    probe: &Probe,
+) -> anyhow::Result<()> {
+    let notes = Notes::for_configuration(host);
+    let directory = host.join(DIRECTORY);
+    // If an earlier NodeOp has failed or was replaced before its reboot, the files have its untried
+    // change. Its copy is the configuration that is known to work.
+    let has_working_copy =
+        host.exists(SAVED) && notes.read(Note::Boots).trim() == host.boot_id()?;
+    if !has_working_copy {
+        notes.clear()?;
+        DirBuilder::new().mode(0o700).create(&directory)?;
+        fs::create_dir(host.join(MARKER_DIRECTORY))?;
+        configuration::save(host, commands)?;
+    }
+    fs::write(
+        directory.join(Note::Probe.to_string()),
+        serde_json::to_vec(probe)?,
+    )?;
+    write_atomically(&host.join(&Marker::Armed.path()), args.owner.as_bytes())?;
+    Ok(())
+}
+
+/// Installs the hook, and does in this boot what the hook does in later ones.
+fn start(
     args: &ConfigurationArgs,
     container: &Container<'_>,
     host: &HostRoot,
     commands: &Commands,
-) -> Result<(), Failure> {
-    if !wait_until(container, OTHER_WATCHDOG_SECONDS, || {
-        !host.exists(watchdog::CONFIG)
-    }) {
-        let hook = watchdog::CONFIG;
-        return Err(Failure::new(
-            format!("The watchdog of another operation is still armed, in /{hook}."),
-            "Finish or undo that operation, or remove that file to give up its fallback.",
-        ));
-    }
-    let script = |step: &str, node: &str| {
-        commands.output("sh", &[&"-c", &watchdog::SCRIPT, &"watchdog", &step, &node])
+) -> anyhow::Result<()> {
+    let notes = Notes::for_configuration(host);
+    let plan = Plan {
+        change: Change::Configuration {
+            owner: args.owner.clone(),
+        },
+        join_seconds: args.seconds,
+        verify_seconds: args.seconds,
+        probe: serde_json::from_str(&notes.read(Note::Probe))
+            .context("failed to read the result of the trial")?,
     };
-    let Ok(trial) = script("check", container.variable(ENV_NODE_NAME)?) else {
-        let cause = "The node cannot undo a change, because the certificate of its kubelet does \
-            not show whether it is Ready.";
-        return Err(Failure::new(cause, WITHOUT_FALLBACK));
-    };
-    // The other words are the IDs of the images.
-    let facts: Vec<&str> = trial.split_whitespace().take(4).collect();
-    // If an earlier NodeOp has failed or was replaced before its reboot, the files have its untried
-    // change. Its copy is the configuration that is known to work.
-    let has_working_copy = host.exists(&format!("{DIRECTORY}/saved"))
-        && watchdog::read(host, &format!("{DIRECTORY}/boots")).trim() == host.boot_id()?;
-    let write = || {
-        let directory = host.join(DIRECTORY);
-        if !has_working_copy {
-            drop(fs::remove_dir_all(&directory));
-            fs::create_dir_all(directory.parent().unwrap_or(&directory))?;
-            DirBuilder::new().mode(0o700).create(&directory)?;
-            fs::create_dir(host.join(MARKER_DIRECTORY))?;
-            commands.run("sh", &[&"-c", &watchdog::SCRIPT, &"watchdog", &"save"])?;
-        }
-        fs::write(directory.join("facts"), facts.join(" "))?;
-        write_atomically(&host.join(&Marker::Armed.path()), args.owner.as_bytes())?;
-        anyhow::Ok(())
-    };
-    write().map_err(|error| {
-        let cause = format!("The configuration could not be saved in {DIRECTORY}: {error:#}.");
-        Failure::new(cause, "Check the space on the persistent partition.")
-    })
+    // The time and the boots count from the boot in which the command runs.
+    let boots = host.join(DIRECTORY).join(Note::Boots.to_string());
+    write_atomically(&boots, format!("{}\n", host.boot_id()?).as_bytes())
+        .and_then(|()| notes.clear_spare())
+        .context("failed to record the boot")?;
+    fs::create_dir_all(host.join(RUNTIME_DIRECTORY))?;
+    write_atomically(&host.join(RUNNING_PLAN), plan.to_json().as_bytes())?;
+    fs::write(host.join(UNIT_DIRECTORY).join(UNIT), plan.to_unit())?;
+    // A hook that has survived a power failure needs its binary and the whole copy.
+    container.sync(host);
+    hooks::install(host, HOOK, &plan.to_hook())?;
+    commands.run("systemctl", &[&"daemon-reload"])?;
+    commands.run("systemctl", &[&"restart", &UNIT])
 }
 
 fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Failure> {
     let host = HostRoot::open(container.host_directory()?)?;
     let marker = || Marker::read(&host, &args.owner);
+    let is_armed = || matches!(marker(), Ok(Some(Marker::Armed)));
     // A failure would end the claim. Without its gateway, the node restores before this wait ends.
     let may_confirm = (0..=args.seconds / 30)
-        .any(|_| marker() != Some(Marker::Armed) || watchdog::wait_for_network(container, &host));
-    if may_confirm && marker() == Some(Marker::Armed) {
+        .any(|_| !is_armed() || wait_for_gateway(container, &host) != GatewayCheck::Lost);
+    if may_confirm && is_armed() {
         let [armed, confirmed] = [Marker::Armed, Marker::Confirmed].map(Marker::path);
         // If the watchdog has been faster, the marker says so below.
         if let Err(error) = fs::rename(host.join(&armed), host.join(&confirmed)) {
             let line = format!("failed to rename {armed}: {error}");
             container.commands.log(&line);
         }
-        container.kernel.sync();
+        container.kernel.sync(&host.join(MARKER_DIRECTORY));
     }
-    match marker() {
+    match marker()? {
         Some(Marker::Confirmed) => Ok(()),
         Some(Marker::Restoring | Marker::Restored) => Err(fell_back(args, container, &host)),
         Some(Marker::Armed) | None => Err(Failure::new(
@@ -237,22 +289,21 @@ fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Fa
 /// node start.
 fn fell_back(args: &ConfigurationArgs, container: &Container<'_>, host: &HostRoot) -> Failure {
     wait_until(container, REBOOT_SECONDS, || {
-        Marker::read(host, &args.owner) != Some(Marker::Restoring)
+        Marker::read(host, &args.owner).is_ok_and(|marker| marker != Some(Marker::Restoring))
     });
-    let problem = watchdog::printable(&watchdog::read(host, &format!("{DIRECTORY}/problem")));
-    let restored = if host.exists(&format!("{DIRECTORY}/incomplete")) {
-        "could restore only a part of its previous one"
-    } else {
-        "has restored its previous one"
+    let notes = Notes::for_configuration(host);
+    let problem = notes.quote(Note::Problem);
+    let restored = match notes.find(Note::Incomplete) {
+        Some(_) => "could restore only a part of its previous one",
+        None => "has restored its previous one",
     };
-    let log = if host.exists(&format!("{DIRECTORY}/journal")) {
-        format!(", and its log is in {DIRECTORY}/journal")
-    } else {
-        String::new()
-    };
+    let log = notes
+        .find(Note::Journal)
+        .map(|path| format!(", and its log is in {path}"))
+        .unwrap_or_default();
     let cause = format!(
         "The node {problem} with its new configuration, and {restored}. The rejected files are in \
-         {DIRECTORY}/rejected{log}."
+         {REJECTED}{log}."
     );
     let next_step = "Correct the change, and replace the NodeOp.";
     StepResult::new(UpgradeCode::FellBack, cause)

@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -12,17 +11,17 @@ use std::time::Duration;
 use anyhow::Context as _;
 use api_types::agent::StepResult;
 use api_types::names::ENV_HOST_DIR;
+use kairos_host::boot_loader::grub;
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use walkdir::WalkDir;
 
 use super::Failure;
+use crate::host::commands;
+use crate::host::files::{OEM, PERSISTENT, sync_file_system};
 
 /// The file from which the kubelet reads the termination message.
 const TERMINATION_LOG: &str = "/dev/termination-log";
-
-/// The directories of the node in which commands are searched.
-pub(crate) const NODE_PATH: [&str; 4] = ["usr/sbin", "usr/bin", "sbin", "bin"];
 
 /// Everything that a step reads or changes. Tests point it at temporary directories.
 pub struct Container<'a> {
@@ -58,15 +57,16 @@ impl Container<'_> {
         let root = self.kernel.change_root(self.host_directory()?);
         let root = root.context("failed to change the root to that of the node")?;
         let host = HostRoot::open(&root)?;
-        let path = std::env::join_paths(NODE_PATH.map(|directory| host.join(directory)))
-            .context("failed to set PATH")?;
-        // The watchdog's script takes an empty value for the root.
-        let directory = root.to_string_lossy();
-        let commands = self
-            .commands
-            .with_variable("PATH", path)
-            .with_variable(ENV_HOST_DIR, directory.trim_end_matches('/'));
+        let commands = commands::of_system(&self.commands, &host);
         Ok((host, commands))
+    }
+
+    /// Syncs the partitions of the node to which a step writes. The code for the EFI partition
+    /// syncs each of its changes.
+    pub(crate) fn sync(&self, host: &HostRoot) {
+        for partition in [grub::STATE, PERSISTENT, OEM] {
+            self.kernel.sync(&host.join(partition));
+        }
     }
 }
 
@@ -92,8 +92,8 @@ pub trait Kernel {
     /// Makes `directory` the root of this process, and returns its new path.
     fn change_root(&self, directory: &Path) -> io::Result<PathBuf>;
 
-    /// Writes all modified data to the disks.
-    fn sync(&self);
+    /// Writes the cached data of the file system at `directory` to its disk.
+    fn sync(&self, directory: &Path);
 
     /// Sleeps for `duration`.
     fn sleep(&self, duration: Duration);
@@ -139,8 +139,8 @@ impl Kernel for Linux {
         Ok(PathBuf::from("/"))
     }
 
-    fn sync(&self) {
-        rustix::fs::sync();
+    fn sync(&self, directory: &Path) {
+        sync_file_system(directory);
     }
 
     fn sleep(&self, duration: Duration) {
@@ -160,13 +160,9 @@ pub fn run(
     // Opened first, because a step hides the file when it mounts /dev or changes its root.
     let mut termination_log = File::create(TERMINATION_LOG)
         .with_context(|| format!("failed to open {TERMINATION_LOG}"))?;
-    let log = io::stderr().as_fd().try_clone_to_owned();
     let container = Container {
         root: PathBuf::from("/"),
-        commands: Commands::new(
-            std::env::vars_os(),
-            log.context("failed to open the log")?.into(),
-        ),
+        commands: Commands::inherit()?,
         kernel: &Linux,
     };
     let (code, result) = match step(&container) {

@@ -4,7 +4,7 @@
 //! | step | container | module |
 //! | --- | --- | --- |
 //! | preflight | sees the node read-only, before the cordon | `preflight`, `checks`, `probes` |
-//! | apply | privileged, after the drain | `apply`, `kairos_agent`, `installed`, [`watchdog`] |
+//! | apply | privileged, after the drain | `apply`, `kairos_agent`, `installed`, `watchdog` |
 //! | verify | sees the node read-only, after the reboot | `verify` |
 //!
 //! On a node with Trusted Boot, `signed_files` has further checks, and replaces `kairos_agent`.
@@ -23,7 +23,7 @@ mod signed_files;
 mod space;
 mod target;
 mod verify;
-pub mod watchdog;
+mod watchdog;
 
 use api_types::agent::{Step, StepResult};
 

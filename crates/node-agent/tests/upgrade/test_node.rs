@@ -412,7 +412,7 @@ impl Kernel for TestNode {
         Ok(directory.to_owned())
     }
 
-    fn sync(&self) {}
+    fn sync(&self, _: &Path) {}
 
     fn sleep(&self, duration: Duration) {
         self.fake("sleep", &[Path::new(&duration.as_secs().to_string())])

@@ -1,37 +1,69 @@
 //! Tests how an upgrade arms the rollback watchdog, and how the verify step interprets its state
 //! files.
 
-use serde_json::Value;
+use std::fs;
 
-use crate::test_node::{TestNode, read};
+use node_agent::host::plan::{Change, Plan};
+use serde_json::{Value, json};
+
+use crate::test_node::{STATE, TestNode, read};
 
 const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
 const NETWORK: &str = "run/rollback-watchdog/network";
+const AGENT: &str = "image/tmp/kairos-node-agent/node-agent";
+const UPGRADE: [&str; 4] = ["run", "active", "fallback-after=1800", "--"];
 
 /// Creates a node on which the watchdog can be armed. The watchdog's trial run prints `facts`.
 fn test_node(facts: &str) -> TestNode {
     let node = TestNode::new();
     node.write("host/run/initramfs/cos-state/grub_boot_assessment", "");
-    std::fs::create_dir_all(node.path("host/run/systemd/system")).unwrap();
+    fs::create_dir_all(node.path("host/run/systemd/system")).unwrap();
     let asked = node.path("asked");
-    let script = format!(
-        "touch {}\n[ -n '{facts}' ] && echo '{facts}'",
-        asked.display()
+    let agent = format!("#!/bin/sh\n: > {}\necho '{facts}'\n", asked.display());
+    node.write(AGENT, &agent);
+    node.link("image/sbin", "../bin");
+    node.fake_command(
+        "nsenter",
+        "#!/bin/sh\nshift\nPATH=$MACHINE_PATH exec \"$@\"\n",
     );
-    node.fake_command("nsenter", &format!("#!/bin/sh\n{script}\n"));
-    for binary in ["systemctl", "curl"] {
+    for binary in ["systemctl", "curl", "sleep"] {
         node.fake_command(binary, "#!/bin/sh\n");
     }
     node
 }
 
-const FACTS: &str = "node-1 /etc/kubernetes/kubelet.conf control-plane reached 17 4";
+const FACTS: &str =
+    r#"{"node":"node-1","kubeconfig":"/etc/kubernetes/kubelet.conf","needsGateway":true}"#;
+
+/// Returns the content of a file that the hook writes.
+fn file_of_hook(node: &TestNode, index: usize) -> String {
+    let config: Value = serde_saphyr::from_str(&read(&node.path("host").join(CONFIG))).unwrap();
+    let file = &config["stages"]["initramfs.before"][0]["files"][index];
+    file["content"].as_str().unwrap().to_owned()
+}
+
+fn plan(node: &TestNode) -> Value {
+    file_of_hook(node, 1).parse().unwrap()
+}
+
+/// Writes the hook of a control-plane node that has reached its gateway before the upgrade.
+fn arm_with_gateway(node: &TestNode) {
+    let plan = Plan {
+        change: Change::Image {
+            active: "17".to_owned(),
+            passive: "04".to_owned(),
+        },
+        join_seconds: 1800,
+        verify_seconds: 1800,
+        probe: serde_json::from_str(FACTS).unwrap(),
+    };
+    node.write(&format!("host/{CONFIG}"), &plan.to_hook());
+}
 
 #[test]
 fn upgrade_installs_watchdog_cloud_config() {
     let node = test_node(FACTS);
-    let upgrade = ["run", "active", "fallback-after=1800", "--"];
-    let outcome = node.run(&upgrade);
+    let outcome = node.run(&UPGRADE);
     assert_eq!(
         (outcome.status, &*outcome.termination),
         (0, "WatchdogArmed 1800s"),
@@ -42,13 +74,28 @@ fn upgrade_installs_watchdog_cloud_config() {
     assert!(text.starts_with("#cloud-config\n"));
     let second = node.path("host/usr/local/cloud-config/95_rollback_watchdog.yaml");
     assert_eq!(read(&second), text);
-    let config: Value = serde_saphyr::from_str(&text).unwrap();
-    let step = &config["stages"]["initramfs.before"][0];
-    let content = |file: usize| step["files"][file]["content"].as_str().unwrap();
-    let command =
-        format!("ExecStart=/bin/sh /run/rollback-watchdog/watchdog.sh watch 1800 1800 {FACTS}\n");
-    assert!(content(0).ends_with(&command), "{}", content(0));
-    assert_eq!(content(1), node_agent::steps::upgrade::watchdog::SCRIPT);
+    // Kairos would expand this as a Go template.
+    assert!(!text.contains("{{"));
+    let binary = "/run/initramfs/cos-state/node-agent";
+    let command = format!("ExecStart=/bin/sh -c 'exec {binary} watchdog watch'\n");
+    assert!(file_of_hook(&node, 0).ends_with(&command), "{text}");
+    assert_eq!(
+        read(&node.path(&format!("host{binary}"))),
+        read(&node.path(AGENT))
+    );
+    let id = |slot: &str| {
+        let image = fs::read(node.path(&format!("{STATE}/cOS/{slot}.img"))).unwrap();
+        let uuid = image[1128..1144].iter().map(|byte| format!("{byte:02x}"));
+        uuid.collect::<Vec<_>>().concat()
+    };
+    let expected = json!({
+        "change": {"image": {"active": id("active"), "passive": id("passive")}},
+        "joinSeconds": 1800, "verifySeconds": 1800, "probe": FACTS.parse::<Value>().unwrap(),
+    });
+    assert_eq!(plan(&node), expected);
+    let remounts =
+        ["rw", "ro"].map(|mode| format!("-o remount,{mode} {}", node.path(STATE).display()));
+    assert!(outcome.mounts.ends_with(&remounts), "{outcome:?}");
     let previous = node.path("host/usr/local/.kairos/rollback-watchdog/previous-version");
     assert_eq!(read(&previous), "v1\n");
     // Without the option, an earlier watchdog is removed and no new one is armed.
@@ -62,9 +109,10 @@ fn upgrade_installs_watchdog_cloud_config() {
 fn watchdog_outlasts_timeout_of_verification() {
     let mut node = test_node(FACTS);
     node.variables = vec![("VERIFY_TIMEOUT_SECONDS", "3600".to_owned())];
-    let outcome = node.run(&["run", "active", "fallback-after=1800", "--"]);
+    let outcome = node.run(&UPGRADE);
     assert_eq!(outcome.termination, "WatchdogArmed 3720s");
-    assert!(read(&node.path("host").join(CONFIG)).contains(" watch 1800 3720 node-1 "));
+    let plan = plan(&node);
+    assert_eq!([&plan["joinSeconds"], &plan["verifySeconds"]], [1800, 3720]);
 }
 
 /// The status recommends the previous image unless the report has this code.
@@ -85,12 +133,12 @@ fn kubernetes_change_is_reported_without_watchdog() {
 fn blocker_prevents_arming_and_is_reported() {
     let kubernetes =
         |minor: u8| format!("KAIROS_VERSION=v{minor}\nKAIROS_SOFTWARE_VERSION=v1.{minor}.1+k3s1\n");
-    let worker = FACTS.replace("control-plane", "worker");
+    let worker = FACTS.replace("true", "false");
     for (facts, minor, missing, code) in [
         (FACTS, 37, "", "KubernetesChange"),
         (FACTS, 36, "", "WatchdogArmed"),
         (&worker, 37, "", "WatchdogArmed"),
-        ("", 36, "", "NodeUnreadable"),
+        ("null", 36, "", "NodeUnreadable"),
         (FACTS, 36, "host/run/systemd", "NoSystemd"),
         (FACTS, 36, "host/run/initramfs", "OldKairos"),
         (FACTS, 36, "host/oem", "OemReadOnly"),
@@ -100,7 +148,7 @@ fn blocker_prevents_arming_and_is_reported() {
         let release = kubernetes(minor).replace("KAIROS_VERSION=v", "KAIROS_VERSION=new-v");
         node.write("image/etc/kairos-release", &release);
         if !missing.is_empty() {
-            std::fs::remove_dir_all(node.path(missing)).unwrap();
+            fs::remove_dir_all(node.path(missing)).unwrap();
         }
         let role = if facts == FACTS {
             "control-plane"
@@ -108,7 +156,7 @@ fn blocker_prevents_arming_and_is_reported() {
             "worker"
         };
         node.variables = vec![("NODE_ROLE", role.to_owned())];
-        let outcome = node.run(&["run", "active", "fallback-after=1800", "--"]);
+        let outcome = node.run(&UPGRADE);
         assert_eq!(outcome.status, 0, "{}", outcome.output);
         let report = outcome.termination.split([';', ' ']).next();
         assert_eq!(report, Some(code), "{}", outcome.termination);
@@ -130,7 +178,7 @@ fn blocker_prevents_arming_and_is_reported() {
 fn unwritable_cloud_config_is_reported() {
     let node = test_node(FACTS);
     node.write(&format!("host/{CONFIG}.new/in-the-way"), "");
-    let outcome = node.run(&["run", "active", "fallback-after=1800", "--"]);
+    let outcome = node.run(&UPGRADE);
     assert!(
         outcome.termination.starts_with("OemReadOnly; "),
         "{outcome:?}"
@@ -150,6 +198,93 @@ fn preview_names_missing_command() {
             "{preview}"
         );
     }
+}
+
+/// A command in `/usr/local/bin` of the image is hidden by the persistent partition.
+#[test]
+fn image_without_commands_of_fallback_is_not_armed() {
+    for binary in ["mount", "grub2-editenv"] {
+        let mut node = test_node(FACTS);
+        fs::create_dir_all(node.path("image/usr/local/bin")).unwrap();
+        let [from, to] = ["bin", "image/usr/local/bin"].map(|path| node.path(path).join(binary));
+        fs::rename(from, to).unwrap();
+        let [local, fakes] = ["image/usr/local/bin", "bin"].map(|path| node.path(path));
+        let machine = std::env::var("PATH").unwrap();
+        let path = format!("{}:{}:{machine}", local.display(), fakes.display());
+        node.variables.push(("PATH", path));
+        let report = node.run(&UPGRADE).termination;
+        assert!(report.starts_with("NoGrubTools; "), "{report}");
+        assert!(!node.path("host").join(CONFIG).exists());
+    }
+}
+
+#[test]
+fn unusable_copy_is_not_armed() {
+    let agent = fs::read(env!("CARGO_BIN_EXE_node-agent")).unwrap();
+    let defects: [&dyn Fn(&TestNode); 5] = [
+        &|node| node.write(AGENT, ""),
+        &|node| fs::write(node.path(AGENT), &agent[..100_000]).unwrap(),
+        // As on a partition that is mounted with noexec.
+        &|node| {
+            let nsenter = "#!/bin/sh\nshift\nPATH=$MACHINE_PATH\nchmod -x \"$4\"\nexec \"$@\"\n";
+            node.fake_command("nsenter", nsenter);
+        },
+        &|node| node.link(&format!("{STATE}/node-agent.new"), "/dev/full"),
+        &|node| node.fake_command("mount", "#!/bin/sh\n[ $2 != remount,rw ]\n"),
+    ];
+    for defect in defects {
+        let node = test_node(FACTS);
+        defect(&node);
+        let outcome = node.run(&UPGRADE);
+        assert!(
+            outcome.termination.starts_with("WatchdogUnusable; "),
+            "{outcome:?}"
+        );
+        assert!(!node.path("host").join(CONFIG).exists());
+        assert!(!node.path(&format!("{STATE}/node-agent.new")).exists());
+    }
+}
+
+#[test]
+fn upgrades_keep_one_copy_and_no_earlier_notes() {
+    let node = test_node(FACTS);
+    let notes = [
+        "host/usr/local/.kairos/rollback-watchdog/verification",
+        "host/oem/.rollback-watchdog/rollback-watchdog/verification",
+    ];
+    // Linux refuses the second remount while a replaced binary still runs.
+    node.fake_command("mount", "#!/bin/sh\n[ $2 != remount,ro ]\n");
+    for _ in 0..2 {
+        for note in notes {
+            node.write(note, "done\n");
+        }
+        assert_eq!(node.run(&UPGRADE).termination, "WatchdogArmed 1800s");
+        assert!(notes.iter().all(|note| !node.path(note).exists()));
+    }
+    let copies = fs::read_dir(node.path(STATE)).unwrap().filter(|entry| {
+        entry
+            .as_ref()
+            .unwrap()
+            .file_name()
+            .to_str()
+            .unwrap()
+            .contains("agent")
+    });
+    assert_eq!(copies.count(), 1);
+}
+
+#[test]
+fn copy_needs_space_beside_image() {
+    let node = test_node(FACTS);
+    node.write(AGENT, &"x".repeat(4 << 20));
+    node.fake_command(
+        "du",
+        "#!/bin/sh\ncase $2 in */image/) echo 1022000 ;; *) echo 0 ;; esac\n",
+    );
+    node.fake_command("df", "#!/bin/sh\necho 2048000 1024000 1024000\n");
+    assert_eq!(node.run(&["preflight", "active"]).termination, "");
+    let report = node.run(&["preflight", "fallback-after=1800"]).termination;
+    assert!(report.starts_with("NoSpace; "), "{report}");
 }
 
 #[test]
@@ -210,16 +345,18 @@ fn verify_waits_for_control_plane_network() {
     let lost = "NoNetwork v2; v2 booted, but no gateway answers, although one did with v1.\n\
         next step: If this lasts, the node falls back to v1 automatically. If the gateway was \
         down, retry. Otherwise set spec.image to a working image.";
+    let unchecked = "Upgraded v2\nwarning: The node's watchdog does not run, so its gateway was not \
+        checked. See `journalctl --unit rollback-watchdog` on the node.";
     for (network, seconds_until_joined, expected) in [
-        ("joined", 0, (0, "Upgraded v2")),
-        ("unknown", 0, (1, lost)),
-        ("unknown", 60, (0, "Upgraded v2")),
+        ("reachable", 0, (0, "Upgraded v2")),
+        ("lost", 0, (1, lost)),
+        ("lost", 60, (0, "Upgraded v2")),
         // The watchdog is not running, so the network state is unknown.
-        ("", 0, (0, "Upgraded v2")),
+        ("", 0, (0, unchecked)),
     ] {
         let node = TestNode::new();
         node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
-        node.write(&format!("host/{CONFIG}"), &format!("watch {FACTS}\n"));
+        arm_with_gateway(&node);
         node.write(
             "host/usr/local/.kairos/rollback-watchdog/previous-version",
             "v1\n",
@@ -228,7 +365,7 @@ fn verify_waits_for_control_plane_network() {
         let sleep = format!(
             "#!/bin/sh\necho >> $FAKE/sleeps\n\
              [ $(($(wc -l < $FAKE/sleeps) * $1)) != {seconds_until_joined} ] ||
-                echo joined > $HOST_DIR/{NETWORK}\n"
+                echo reachable > $HOST_DIR/{NETWORK}\n"
         );
         node.fake_command("sleep", &sleep);
         let outcome = node.run(&["verify"]);
@@ -254,11 +391,11 @@ fn lost_gateway_names_previous_version_only_if_it_differs() {
 /// Makes the node run its new system, whose watchdog finds no gateway.
 pub(crate) fn lose_network(node: &TestNode) {
     node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
-    node.write(&format!("host/{CONFIG}"), &format!("watch {FACTS}\n"));
+    arm_with_gateway(node);
     node.write(
         "host/usr/local/.kairos/rollback-watchdog/previous-version",
         "v1\n",
     );
-    node.write(&format!("host/{NETWORK}"), "unknown");
+    node.write(&format!("host/{NETWORK}"), "lost");
     node.fake_command("sleep", "#!/bin/sh\n");
 }

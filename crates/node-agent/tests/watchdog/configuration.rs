@@ -12,8 +12,8 @@ const ADDED: &str = "oem/91_added.yaml";
 const CRASH: &str = "[ $now -lt 180 ] || kill -9 0\n";
 
 /// Returns a node that has no watchdog.
-fn node() -> Machine {
-    let machine = Machine::upgraded("dash", LIMIT, "0 claimed");
+pub(crate) fn node() -> Machine {
+    let machine = Machine::upgraded(LIMIT, "0 claimed");
     for hook in [CONFIG, SECOND_CONFIG] {
         fs::remove_file(machine.path(hook)).unwrap();
     }
@@ -23,16 +23,19 @@ fn node() -> Machine {
 }
 
 /// Returns a node on which the command has run.
-fn changed(api: &str) -> Machine {
+pub(crate) fn changed(api: &str) -> Machine {
     let machine = node();
     assert_eq!(machine.step("arm", OWNER), Ok(()));
+    if machine.path("script").exists() {
+        machine.arm_script_for_configuration();
+    }
     machine.write(SETTING, "typo");
     machine.write(ADDED, "added");
     machine.write("api", &format!("{}\n", api.replace(", ", "\n")));
     machine
 }
 
-fn has_change(machine: &Machine) -> bool {
+pub(crate) fn has_change(machine: &Machine) -> bool {
     let files = [SETTING, ADDED].map(|path| machine.read(path));
     assert!(
         files == ["typo", "added"] || files == ["good", ""],
@@ -179,6 +182,7 @@ fn power_cut_at_each_write_ends_restored() {
         assert!(!has_change(&machine), "{cut}");
         assert_has_ended(&machine);
         if !was_cut {
+            println!("CUTS {}", cut - 1);
             break;
         }
     }
@@ -197,7 +201,7 @@ fn upgrade_that_follows_undoes_only_its_image() {
 
 #[test]
 fn watchdog_of_upgrade_is_awaited_and_never_replaced() {
-    let machine = Machine::upgraded("dash", LIMIT, "0 claimed");
+    let machine = Machine::upgraded(LIMIT, "0 claimed");
     let hook = machine.read(CONFIG);
     let message = machine.step("arm", OWNER).unwrap_err();
     assert!(message.contains(CONFIG), "{message}");

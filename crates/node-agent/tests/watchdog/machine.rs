@@ -2,18 +2,28 @@
 //! The commands that the watchdog calls are fakes in one directory. That is the only directory in
 //! its PATH, so that no test can reboot the real machine or mount anything on it.
 
+use std::cell::Cell;
+use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
-use std::{fs, io};
+use std::{env, fs, io};
 
-use api_types::agent::{Step, UpgradeCode, UpgradeOptions, UpgradeStage};
+use api_types::agent::{
+    AGENT_PATH, MOUNTED_AGENT_PATH, Step, StepResult, UpgradeCode, UpgradeOptions, UpgradeStage,
+};
 use clap::Parser as _;
 use kairos_host::commands::Commands;
-use node_agent::steps::container::{Container, FileSystemSize, Kernel, Linux};
-use node_agent::steps::upgrade::watchdog::SCRIPT;
+use kairos_host::root::HostRoot;
+use node_agent::at_boot::watchdog::{self, Environment, Wakeup};
+use node_agent::host::plan::{Change, Plan, Probe};
+use node_agent::steps::container::{Container, FileSystemSize, Kernel};
+use serde_json::Value;
 
+const SCRIPT: &str = include_str!("../data/watchdog.sh");
+const AGENT: &str = env!("CARGO_BIN_EXE_node-agent");
+const UNIT: &str = "run/systemd/system/rollback-watchdog.service";
 pub(crate) const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
 pub(crate) const SECOND_CONFIG: &str = "usr/local/cloud-config/95_rollback_watchdog.yaml";
 /// The NodeOp that changes the configuration.
@@ -97,7 +107,7 @@ echo "/dev/vda3 $3 ext4 $mode,relatime 0 0" > "$HOST_DIR/proc/mounts""#,
     ),
     (
         "grub2-editenv",
-        r#"file=$HOST_DIR$1
+        r#"file=$HOST_DIR${1#"$HOST_DIR"}
 shift 2
 case $file in
 *cos-state*) grep -q ' rw,' "$HOST_DIR/proc/mounts" || exit 1 ;;
@@ -109,7 +119,7 @@ done"#,
     ),
     ("rm", r#"exec /bin/rm "$@""#),
     ("rsync", r#"exec /usr/bin/rsync "$@""#),
-    ("sync", ""),
+    ("sync", r#"echo "${1:-everything}" >> "$HOST_DIR/synced""#),
     ("journalctl", "echo 'failed to run Kubelet: no such flag'"),
     (
         "systemctl",
@@ -126,7 +136,9 @@ if [ -e "$HOST_DIR/clears" ]; then
     printf 'enable_boot_assessment=\nboot_assessment_tentative=\n' \
         > "$HOST_DIR/run/initramfs/cos-state/boot_assessment"
 fi
-[ ! -e "$HOST_DIR/event" ] || . "$HOST_DIR/event""#,
+[ "$now" -lt 30000 ] || { echo "it never ends" > "$HOST_DIR/endless"; kill -9 0; }
+[ ! -e "$HOST_DIR/event" ] || . "$HOST_DIR/event"
+[ ! -e "$HOST_DIR/script" ] || [ ! -e "$HOST_DIR/terminated" ] || kill -TERM $PPID"#,
     ),
 ];
 
@@ -151,6 +163,12 @@ const ARP: &str = "IP address       HW type     Flags       HW address          
 10.0.0.1         0x1         0x2         02:00:00:00:00:01     *        eth0
 ";
 
+const ROUTES: &str =
+    "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT
+eth0\t00000000\t0100000A\t0003\t0\t0\t0\t00000000\t0\t0\t0
+eth0\t0000000A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0
+";
+
 /// The system that is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum System {
@@ -160,16 +178,17 @@ pub(crate) enum System {
 
 pub(crate) struct Machine {
     directory: tempfile::TempDir,
-    shell: &'static str,
+    /// Whether the watchdog may print errors.
+    pub(crate) is_faulty: Cell<bool>,
 }
 
 impl Machine {
     /// Creates a control-plane node with a new active system. `seconds` is fallbackAfterSeconds,
     /// and `api` lists what the API server reports about the node from each uptime on.
-    pub(crate) fn upgraded(shell: &'static str, seconds: u32, api: &str) -> Self {
+    pub(crate) fn upgraded(seconds: u32, api: &str) -> Self {
         let machine = Self {
             directory: tempfile::tempdir().unwrap(),
-            shell,
+            is_faulty: Cell::new(false),
         };
         machine.write("etc/kubernetes/kubelet.conf", KUBECONFIG);
         machine.write("var/lib/kubelet/kubelet.pem", "secret\n");
@@ -181,6 +200,17 @@ impl Machine {
         machine.write_images('n', 'f');
         machine.write("proc/sys/kernel/random/boot_id", "b\n");
         machine.write("proc/net/arp", ARP);
+        machine.write("proc/net/route", ROUTES);
+        if env::var_os("WITH_SCRIPT").is_some() {
+            machine.write("script", "");
+        }
+        // Copying the real binary for each machine would take too long.
+        for path in [AGENT_PATH, MOUNTED_AGENT_PATH] {
+            machine.write(
+                &format!("image{path}"),
+                &format!("#!/bin/sh\nexec {AGENT} \"$@\"\n"),
+            );
+        }
         machine.write("proc/uptime", "9000.00 9000.00\n");
         machine.write("step", &format!("{}\n", seconds / 15));
         for (name, text) in FAKES {
@@ -194,7 +224,6 @@ impl Machine {
         let status = Command::new("sh")
             .args(["-c", install, "install"])
             .args(REAL)
-            .arg(shell)
             .current_dir(machine.directory.path())
             .status();
         assert!(status.unwrap().success());
@@ -203,16 +232,63 @@ impl Machine {
         machine
     }
 
-    /// Performs the watchdog's trial run before the reboot, and writes the line of the cloud config
-    /// that the watchdog reads.
+    /// Runs the watchdog's trial with the real binary.
+    pub(crate) fn trial(&self) -> Option<Probe> {
+        let output = Command::new(AGENT)
+            .args(["watchdog", "check", "--node=node-1", "--host-root"])
+            .arg(self.directory.path())
+            .env("PATH", self.path("bin"))
+            .env("HOST_DIR", self.directory.path())
+            .output()
+            .unwrap();
+        serde_json::from_slice(&output.stdout).unwrap()
+    }
+
+    /// Leaves what an upgrade leaves when it arms the watchdog. `tests/upgrade` tests that step.
     pub(crate) fn arm(&self, seconds: u32) {
         self.write("api", "0 joined\n");
-        let facts = self.run(&["check", "node-1"]);
-        assert_eq!(facts.split(' ').count(), 6, "{facts}");
-        let line = format!("watchdog.sh watch {seconds} {seconds} {facts}");
-        for config in [CONFIG, SECOND_CONFIG] {
-            self.write(config, &line);
+        let [active, passive] = ["active", "passive"].map(|name| {
+            let image = self.read(&format!("run/initramfs/cos-state/cOS/{name}.img"));
+            format!("{:02x}", image.as_bytes()[0]).repeat(16)
+        });
+        let plan = Plan {
+            change: Change::Image { active, passive },
+            join_seconds: seconds,
+            verify_seconds: seconds,
+            probe: self.trial().unwrap(),
+        };
+        self.write(&plan.change.binary()[1..], "");
+        fs::create_dir_all(self.path("usr/local/.kairos/rollback-watchdog")).unwrap();
+        let mut hook = plan.to_hook();
+        if self.path("script").exists() {
+            let facts = self.run_script(&["check", "node-1"]);
+            hook = format!("watchdog.sh watch {seconds} {seconds} {facts}");
         }
+        for config in [CONFIG, SECOND_CONFIG] {
+            self.write(config, &hook);
+        }
+    }
+
+    /// Does for the script what the step `arm` did.
+    pub(crate) fn arm_script_for_configuration(&self) {
+        let trial = self.run_script(&["check", "node-1"]);
+        let facts: Vec<&str> = trial.split(' ').take(4).collect();
+        let arguments = format!("1800 1800 {} configuration {OWNER}", facts.join(" "));
+        for config in [CONFIG, SECOND_CONFIG] {
+            let hook = format!("watchdog.sh watch {arguments}\nwatchdog.sh boot {arguments}\n");
+            self.write(config, &hook);
+        }
+    }
+
+    /// Runs this shell code in a fake command, before what that usually does.
+    pub(crate) fn break_command(&self, name: &str, code: &str) {
+        self.is_faulty.set(true);
+        let (_, usual) = FAKES.iter().find(|(fake, _)| *fake == name).unwrap();
+        self.write("draft", &format!("{FAKE}{code}\n{usual}\n"));
+        let status = Command::new("cp")
+            .args([self.path("draft"), self.path("bin").join(name)])
+            .status();
+        assert!(status.unwrap().success());
     }
 
     /// Writes both images. Each letter stands for a file system.
@@ -268,23 +344,82 @@ impl Machine {
         self.write("proc/sys/kernel/random/boot_id", &format!("b{before}"));
         self.write("proc/uptime", "60.00 100.00\n");
         fs::remove_dir_all(self.path("run/rollback-watchdog")).ok();
+        for file in [UNIT, "terminated"] {
+            fs::remove_file(self.path(file)).ok();
+        }
         let state = "/dev/vda3 /run/initramfs/cos-state ext4 ro,relatime 0 0\n";
         self.write("proc/mounts", state);
         self.write(
             "proc/cmdline",
             &format!("cos-img/filename=/cOS/{system}.img\n"),
         );
-        self.run_from_hook("boot");
-        // A power cut also ends the boot before the watchdog's unit starts.
-        if self.read("cut").trim() == "0" {
-            return String::new();
+        if self.path("script").exists() {
+            self.run_from_hook("boot");
+        }
+        for hook in [CONFIG, SECOND_CONFIG] {
+            if !self.path("script").exists() {
+                self.run_hook(hook);
+            }
+            // A power cut also ends the boot before the watchdog's unit starts.
+            if self.read("cut").trim() == "0" {
+                return String::new();
+            }
         }
         self.watch()
     }
 
-    /// Runs the watchdog in the current boot.
+    /// Writes the files of a cloud config as Kairos does, and runs its command for the watchdog.
+    fn run_hook(&self, path: &str) {
+        let Ok(hook) = serde_saphyr::from_str::<Value>(&self.read(path)) else {
+            return;
+        };
+        let stage = &hook["stages"]["initramfs.before"][0];
+        for file in stage["files"].as_array().into_iter().flatten() {
+            let [path, content] = ["path", "content"].map(|key| file[key].as_str().unwrap());
+            self.write(&path[1..], content);
+        }
+        for command in stage["commands"].as_array().into_iter().flatten() {
+            if command.as_str().unwrap().ends_with(" watchdog boot") {
+                self.run("boot");
+            }
+        }
+    }
+
+    /// Starts the watchdog's unit in the current boot, and returns its output.
     pub(crate) fn watch(&self) -> String {
-        self.run_from_hook("watch")
+        if self.path("script").exists() {
+            return self.run_from_hook("watch");
+        }
+        let unit = self.read(UNIT);
+        let binary = unit
+            .lines()
+            .find_map(|line| line.strip_prefix("ConditionPathExists=/"));
+        match binary {
+            Some(binary) if self.path(binary).exists() => self.run("watch"),
+            _ => String::new(),
+        }
+    }
+
+    /// Runs a subcommand of the watchdog in a process of its own, and returns its output.
+    fn run(&self, command: &str) -> String {
+        self.write("console", "");
+        let process = Command::new(env::current_exe().unwrap())
+            .args(["--exact", "machine::watchdog_process"])
+            .env("WATCHDOG_COMMAND", command)
+            .env("HOST_DIR", self.directory.path())
+            // A simulated power failure kills this process group.
+            .process_group(0)
+            .output()
+            .unwrap();
+        let output = self.read("console");
+        let log = String::from_utf8_lossy(&process.stdout);
+        assert!(matches!(process.status.code(), Some(0) | None), "{log}");
+        assert_eq!(self.read("endless"), "", "{output}");
+        assert!(
+            self.is_faulty.get() || !output.contains("failed"),
+            "{output}"
+        );
+        output
     }
 
     fn run_from_hook(&self, command: &str) -> String {
@@ -296,7 +431,7 @@ impl Machine {
             return String::new();
         };
         let arguments: Vec<&str> = [command].into_iter().chain(arguments.split(' ')).collect();
-        self.run(&arguments)
+        self.run_script(&arguments)
     }
 
     /// Runs a step of `node-agent configuration`. Returns its termination message if it fails.
@@ -321,22 +456,37 @@ impl Machine {
             .map_err(|failure| failure.result.to_string())
     }
 
-    pub(crate) fn run(&self, arguments: &[&str]) -> String {
-        let output = Command::new(self.shell)
-            .args(["-c", SCRIPT, "watchdog"])
+    fn run_script(&self, arguments: &[&str]) -> String {
+        let output = Command::new("/usr/bin/timeout")
+            .args([
+                "--foreground",
+                "-sKILL",
+                "40",
+                "/bin/dash",
+                "-c",
+                SCRIPT,
+                "watchdog",
+            ])
             .args(arguments)
+            .stdout(fs::File::create(self.path("console")).unwrap())
+            .stderr(Stdio::null())
             .env("PATH", self.path("bin"))
             .env("HOST_DIR", self.directory.path())
             // A simulated power failure kills this process group.
             .process_group(0)
             .output()
             .unwrap();
-        assert_eq!(String::from_utf8(output.stderr).unwrap(), "");
-        String::from_utf8(output.stdout).unwrap()
+        drop(output);
+        self.read("console")
     }
 
     /// Runs the node agent's preflight for the image that the machine was upgraded to.
     pub(crate) fn preflight(&self, stage: UpgradeStage) -> Option<UpgradeCode> {
+        self.upgrade_step(Step::Preflight, stage)?.code()
+    }
+
+    /// Runs a step of that upgrade, and returns its termination message.
+    pub(crate) fn upgrade_step(&self, step: Step, stage: UpgradeStage) -> Option<StepResult> {
         for path in ["etc/kairos-release", "image/etc/kairos-release"] {
             self.write(path, "KAIROS_VERSION=v2\n");
         }
@@ -345,19 +495,18 @@ impl Machine {
         let container = Container {
             root: self.path("image"),
             commands: Commands::new(variables, fs::File::create(self.path("log")).unwrap()),
-            kernel: &Linux,
+            kernel: self,
         };
         let options = UpgradeOptions {
             stage,
             ..UpgradeOptions::default()
         };
-        let args = node_agent::Args::parse_from(options.command(Step::Preflight, &[]));
+        let args = node_agent::Args::parse_from(options.command(step, &[]));
         let node_agent::Step::Upgrade(args) = args.step else {
             return None;
         };
-        node_agent::steps::upgrade::run(&args, &container)
-            .unwrap_or_else(|failure| failure.result)
-            .code()
+        let result = node_agent::steps::upgrade::run(&args, &container);
+        Some(result.unwrap_or_else(|failure| failure.result))
     }
 
     /// Returns the uptime at which the watchdog rebooted the node.
@@ -379,9 +528,70 @@ impl Kernel for Machine {
         Ok(directory.to_owned())
     }
 
-    fn sync(&self) {}
+    fn sync(&self, _: &Path) {}
 
     fn sleep(&self, _: Duration) {
         self.write("waited", &(self.read("waited") + "\n"));
+    }
+}
+
+/// A [`Machine`] as the watchdog sees it. Its system calls are fake commands too, so the power can
+/// fail in them.
+struct SystemCalls {
+    root: PathBuf,
+    commands: Commands,
+}
+
+impl watchdog::Machine for SystemCalls {
+    fn uptime(&self) -> u64 {
+        let uptime = fs::read_to_string(self.root.join("proc/uptime")).unwrap();
+        uptime.split('.').next().unwrap().parse().unwrap()
+    }
+
+    fn sleep(&self, _: Duration) -> Wakeup {
+        self.commands.probe("sleep", &[]);
+        match fs::remove_file(self.root.join("terminated")) {
+            Ok(()) => Wakeup::Terminated,
+            Err(_) => Wakeup::Elapsed,
+        }
+    }
+
+    fn print(&self, line: &str) {
+        let console = fs::File::options()
+            .append(true)
+            .open(self.root.join("console"));
+        writeln!(console.unwrap(), "{line}").unwrap();
+    }
+
+    fn sync(&self, directory: &Path) {
+        self.commands.probe("sync", &[&directory]);
+    }
+
+    fn reset(&self) -> io::Result<()> {
+        fs::write(self.root.join("rebooted"), self.uptime().to_string())
+    }
+}
+
+/// The process of the watchdog, which the other tests start, and may kill. By itself it does nothing.
+#[test]
+fn watchdog_process() {
+    let (Ok(command), Ok(root)) = (env::var("WATCHDOG_COMMAND"), env::var("HOST_DIR")) else {
+        return;
+    };
+    let root = PathBuf::from(root);
+    let variables = [("HOST_DIR", root.clone()), ("PATH", root.join("bin"))];
+    let variables = variables.map(|(name, path)| (name.into(), path.into()));
+    let commands = Commands::new(variables, fs::File::create(root.join("log")).unwrap());
+    let seconds =
+        fs::read_to_string(root.join("timeout")).map_or(600, |text| text.parse().unwrap());
+    let environment = Environment {
+        host: HostRoot::open(&root).unwrap(),
+        commands: commands.clone(),
+        timeout: Duration::from_secs(seconds),
+        machine: &SystemCalls { root, commands },
+    };
+    match &*command {
+        "boot" => watchdog::boot(&environment).unwrap(),
+        _ => watchdog::watch(&environment).unwrap(),
     }
 }

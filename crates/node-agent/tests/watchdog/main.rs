@@ -3,7 +3,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
+mod comparison;
 mod configuration;
+mod faults;
 mod machine;
 
 use api_types::agent::{UpgradeCode, UpgradeStage};
@@ -16,7 +18,7 @@ const LIMIT: u32 = 1800;
 const STEP: u32 = LIMIT / 15;
 
 fn upgraded(api: &str) -> Machine {
-    Machine::upgraded("dash", LIMIT, api)
+    Machine::upgraded(LIMIT, api)
 }
 
 /// Asserts that the watchdog has exited without changes, and that the node keeps its current
@@ -60,17 +62,17 @@ fn joined_node_keeps_new_system() {
 #[test]
 #[ignore = "a long simulation, which `cargo xtask test model` runs"]
 fn unjoined_node_falls_back_permanently() {
-    for (shell, api, limit) in [
-        ("dash", "0 absent", LIMIT),
-        ("bash", "0 starting", LIMIT),
-        ("dash", "0 joined, 180 absent", LIMIT),
+    for (api, limit) in [
+        ("0 absent", LIMIT),
+        ("0 starting", LIMIT),
+        ("0 joined, 180 absent", LIMIT),
         // Lost for less than five minutes when the timeout expires.
-        ("dash", "0 absent, 1700 joined, 1800 absent", LIMIT + 240),
+        ("0 absent, 1700 joined, 1800 absent", LIMIT + 240),
         // Without a response, it waits twice as long.
-        ("bash", "0 silent", 2 * LIMIT),
-        ("dash", "0 silent, 1000 broken", 2 * LIMIT),
+        ("0 silent", 2 * LIMIT),
+        ("0 silent, 1000 broken", 2 * LIMIT),
     ] {
-        let machine = Machine::upgraded(shell, LIMIT, api);
+        let machine = Machine::upgraded(LIMIT, api);
         let (_, output) = machine.boot();
         let at = machine.rebooted_at().unwrap();
         assert!(
@@ -111,7 +113,7 @@ fn control_plane_node_needs_network_to_join() {
     machine.write("proc/net/arp", "");
     machine.boot();
     assert!(machine.rebooted_at().unwrap() >= 2 * LIMIT);
-    assert_eq!(machine.read(NETWORK), "unknown\n");
+    assert_eq!(machine.read(NETWORK), "lost\n");
     // The gateway did not answer before the upgrade either.
     let machine = upgraded("0 joined");
     machine.write("proc/net/arp", "");
@@ -226,7 +228,7 @@ fn third_boot_without_join_falls_back() {
 fn power_cut_ends_in_stable_system() {
     for api in ["0 joined", "0 absent"] {
         for cut in 1.. {
-            let machine = Machine::upgraded("dash", 300, api);
+            let machine = Machine::upgraded(300, api);
             machine.write("cut", &format!("{cut}\n"));
             machine.boot();
             let was_cut = machine.read("cut").trim() == "0";
@@ -239,6 +241,7 @@ fn power_cut_ends_in_stable_system() {
             );
             assert_eq!(machine.read(CONFIG), "", "{api}, {cut}");
             if !was_cut {
+                println!("CUTS {api} {}", cut - 1);
                 break;
             }
         }
@@ -259,15 +262,15 @@ fn reads_kubeconfigs_of_all_distributions() {
     ] {
         machine.write("api", "0 joined\n");
         machine.write(path, text);
-        let facts = machine.run(&["check", "node-1"]);
-        assert!(
-            facts.starts_with(&format!("node-1 /{path} control-plane reached ")),
-            "{facts}"
+        let probe = machine.trial().unwrap();
+        assert_eq!(
+            (&*probe.node, &*probe.kubeconfig, probe.needs_gateway),
+            ("node-1", &*format!("/{path}"), true)
         );
     }
     // The trial run fails if it cannot see that a healthy node has joined.
     machine.write("api", "0 absent\n");
-    assert_eq!(machine.run(&["check", "node-1"]), "");
+    assert!(machine.trial().is_none());
 }
 
 /// In these tests, `unverified` is a Ready Node with the annotation `pending-verification`.
@@ -301,11 +304,11 @@ mod verification {
     #[test]
     #[ignore = "a long simulation, which `cargo xtask test model` runs"]
     fn unverified_node_falls_back() {
-        for (shell, api, limit) in [
-            ("dash", "0 unverified", LIMIT),
-            ("bash", "0 starting, 600 unverified", 600 + LIMIT),
+        for (api, limit) in [
+            ("0 unverified", LIMIT),
+            ("0 starting, 600 unverified", 600 + LIMIT),
         ] {
-            let machine = Machine::upgraded(shell, LIMIT, api);
+            let machine = Machine::upgraded(LIMIT, api);
             let (_, output) = machine.boot();
             let at = machine.rebooted_at().unwrap();
             assert!((limit..=limit + STEP).contains(&at), "{api}: {at}");
@@ -334,7 +337,7 @@ mod verification {
             let (_, output) = machine.boot();
             let at = machine.rebooted_at().unwrap();
             assert!((limit..=limit + STEP).contains(&at), "{at}: {output}");
-            assert_eq!(machine.read(NETWORK), "unknown\n");
+            assert_eq!(machine.read(NETWORK), "lost\n");
             assert_eq!(machine.boot().0, System::Previous);
         }
     }
@@ -402,7 +405,7 @@ mod verification {
     }
 
     /// Shuts a machine down as systemd does, at three minutes into each boot.
-    const SHUTDOWN: &str = "[ $now -lt 180 ] || kill -TERM $PPID\n";
+    const SHUTDOWN: &str = "[ $now -lt 180 ] || : > $HOST_DIR/terminated\n";
 
     #[test]
     fn orderly_reboots_keep_verified_image() {

@@ -108,7 +108,7 @@ pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
     } else {
         StepResult::default()
     };
-    target.container.kernel.sync();
+    target.container.sync(&target.node_root);
     Ok(with_warnings(report, &warnings))
 }
 
@@ -158,9 +158,8 @@ fn arm_watchdog(target: &Target<'_>) -> anyhow::Result<StepResult> {
     let Some(seconds) = target.options.fallback_after_seconds else {
         return report_without_watchdog(target);
     };
-    let timeouts = watchdog::Timeouts::new(target, seconds);
-    Ok(match watchdog::arm(target, timeouts)? {
-        None => watchdog_armed(timeouts.verify),
+    Ok(match watchdog::arm(target, seconds)? {
+        None => watchdog_armed(watchdog::verify_seconds(target, seconds)),
         Some(blocker) => report_blocker(blocker),
     })
 }
@@ -212,7 +211,7 @@ fn install_signed_files(
         warnings.extend(record_upgrade(target));
         Ok(with_warnings(report_without_watchdog(target)?, &warnings))
     });
-    target.container.kernel.sync();
+    target.container.sync(&target.node_root);
     result
 }
 

@@ -13,6 +13,7 @@ use walkdir::WalkDir;
 
 use super::checks::{CheckResult, fatal, overridable};
 use super::target::Target;
+use super::watchdog;
 
 /// The remedy for an image that does not fit.
 pub(super) const NO_SPACE_REMEDY: &str =
@@ -48,12 +49,9 @@ pub(super) fn state_partition(target: &Target<'_>) -> CheckResult {
         // The image is on the partition already, and the node only has to boot it.
         return Ok(());
     }
-    fits(
-        target,
-        "COS_STATE",
-        free_space(target, &partition),
-        NO_SPACE_REMEDY,
-    )
+    let free = free_space(target, &partition)
+        .map(|free| free.saturating_sub(watchdog::space_needed(target)));
+    fits(target, "COS_STATE", free, NO_SPACE_REMEDY)
 }
 
 /// Checks the recovery partition without mounting it, because a mount could modify it. A running

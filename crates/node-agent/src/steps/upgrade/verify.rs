@@ -4,14 +4,19 @@ use api_types::agent::{OverridableCheck, StepResult, UpgradeCode};
 use kairos_host::boot::BootState;
 
 use super::target::{Comparison, Target};
-use super::watchdog::{self, Milestone};
 use crate::host::image_files::ImageFiles;
+use crate::host::notes::{Note, Notes, Verification};
 use crate::steps::Failure;
 use crate::steps::control_plane::{self, ComponentList};
+use crate::steps::watchdog::{GatewayCheck, wait_for_gateway};
 
 /// The next step after a fallback. It advises against a reboot, because GRUB may then try the
 /// failed system again.
 const AFTER_FALLBACK: &str = "Do not reboot it. Set spec.image to a working image.";
+
+/// A warning for a node on which the verification has relied on the watchdog.
+const UNCHECKED_GATEWAY: &str = "The node's watchdog does not run, so its gateway was not checked. \
+    See `journalctl --unit rollback-watchdog` on the node.";
 
 pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
     let running = target.node.full_version();
@@ -32,15 +37,18 @@ pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
     let previous = previous.unwrap_or("its previous image");
 
     let state = target.boot.state;
+    let notes = Notes::for_image(&target.node_root);
     let fallback = match state {
         BootState::Passive => {
-            let problem = match watchdog::last_milestone(target) {
-                None => "did not boot",
-                Some(Milestone::Booted) => "did not join the cluster",
-                Some(Milestone::Joined) => "joined the cluster, but was not verified in time",
-                Some(Milestone::Verified) => "joined the cluster, but did not stay Ready",
+            let problem = match notes.verification() {
+                // The watchdog runs in every boot of the new image.
+                None if notes.read(Note::Boots).is_empty() => "did not boot",
+                None => "did not join the cluster",
+                Some(Verification::Pending) => "joined the cluster, but was not verified in time",
+                Some(Verification::Done) => "joined the cluster, but did not stay Ready",
             };
-            let log = watchdog::saved_journal(target)
+            let log = notes
+                .find(Note::Journal)
                 .map(|path| format!(" Its log is in {path}."))
                 .unwrap_or_default();
             let files = ImageFiles::new(&target.node_root)
@@ -98,8 +106,10 @@ pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
         }
         Err(error) => Some(control_plane::unchecked_warning(&error)),
     };
-    if !watchdog::wait_for_network(target.container, node) {
-        let previous = watchdog::previous_version(target).filter(|version| version != new);
+    let gateway = wait_for_gateway(target.container, node);
+    if gateway == GatewayCheck::Lost {
+        let previous = Some(notes.quote(Note::PreviousVersion))
+            .filter(|version| !version.is_empty() && version != new);
         let previous = previous.as_deref().unwrap_or("its previous image");
         let cause =
             format!("{new} booted, but no gateway answers, although one did with {previous}.");
@@ -110,6 +120,10 @@ pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
         );
         return failure(UpgradeCode::NoNetwork, &cause, &next_step);
     }
+    let warning = warning
+        .into_iter()
+        .chain((gateway == GatewayCheck::Unknown).then(|| UNCHECKED_GATEWAY.to_owned()))
+        .reduce(|first, second| format!("{first} {second}"));
     let success = |text| {
         Ok(StepResult {
             warning,

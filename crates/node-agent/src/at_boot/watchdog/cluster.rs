@@ -1,0 +1,290 @@
+//! Finds out whether the node is in its cluster, with the kubelet's certificate.
+//!
+//! curl sends the requests. A Kubernetes client would double the size of this binary, and a static
+//! binary that resolves a name loads libraries of the system, which has crashed it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_PENDING_VERIFICATION};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use kairos_host::commands::Commands;
+use kairos_host::root::HostRoot;
+use serde::Deserialize;
+
+use super::rules::{Gateway, NodeState};
+use crate::host::log::log;
+use crate::host::plan::{Change, Probe, RUNTIME_DIRECTORY};
+
+/// Where kubeadm, other installers, k3s, RKE2 and k0s keep the kubeconfig of the kubelet.
+const KUBECONFIGS: [&str; 5] = [
+    "/etc/kubernetes/kubelet.conf",
+    "/etc/kubernetes/kubelet.kubeconfig",
+    "/var/lib/rancher/k3s/agent/kubelet.kubeconfig",
+    "/var/lib/rancher/rke2/agent/kubelet.kubeconfig",
+    "/var/lib/k0s/kubelet.conf",
+];
+const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
+/// The flag of an ARP entry whose hardware address is known: `ATF_COM` in arp(7).
+const COMPLETE_ENTRY: u32 = 0x2;
+
+/// Runs the trial of the watchdog on a node that is known to work. Returns `None`, and logs why, if
+/// no kubeconfig shows that the node has joined.
+pub(super) fn discover(host: &HostRoot, commands: &Commands, name: &str) -> Option<Probe> {
+    let try_kubeconfig = |kubeconfig: &str| {
+        let node = Node::read(host, commands, kubeconfig, name)?;
+        ensure!(node.has_joined(&host.boot_id()?), "the Node is not Ready");
+        let is_control_plane = node.metadata.labels.contains_key(CONTROL_PLANE_LABEL);
+        Ok(Probe {
+            node: name.to_owned(),
+            kubeconfig: kubeconfig.to_owned(),
+            needs_gateway: is_control_plane && gateway(host, commands) == Gateway::Reachable,
+        })
+    };
+    KUBECONFIGS
+        .into_iter()
+        .filter(|kubeconfig| host.exists(kubeconfig))
+        .find_map(|kubeconfig| {
+            try_kubeconfig(kubeconfig)
+                .inspect_err(|error: &anyhow::Error| log(&format!("{kubeconfig}: {error:#}")))
+                .ok()
+        })
+}
+
+/// The fields of a Node that the watchdog reads.
+#[derive(Deserialize)]
+pub(super) struct Node {
+    kind: String,
+    metadata: Metadata,
+    #[serde(default)]
+    status: Status,
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    #[serde(default)]
+    labels: BTreeMap<String, String>,
+    #[serde(default)]
+    annotations: BTreeMap<String, String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    conditions: Vec<Condition>,
+    node_info: NodeInfo,
+}
+
+#[derive(Deserialize)]
+struct Condition {
+    #[serde(rename = "type")]
+    name: String,
+    status: String,
+}
+
+#[derive(Default, Deserialize)]
+struct NodeInfo {
+    #[serde(default, rename = "bootID")]
+    boot_id: String,
+}
+
+impl Node {
+    /// Reads the kubeconfig each time, because the kubelet may write it late, and rotates its
+    /// certificate.
+    pub(super) fn read(
+        host: &HostRoot,
+        commands: &Commands,
+        kubeconfig: &str,
+        name: &str,
+    ) -> anyhow::Result<Self> {
+        let Connection {
+            server,
+            authority,
+            certificate,
+            key,
+        } = Connection::prepare(host, kubeconfig)?;
+        let url = format!("{}/api/v1/nodes/{name}", server.trim_end_matches('/'));
+        #[rustfmt::skip]
+        let response = commands.output("curl", &[
+            &"--silent", &"--show-error", &"--max-time", &"10", &"--noproxy", &"*",
+            &"--cacert", &authority, &"--cert", &certificate, &"--key", &key, &url,
+        ])?;
+        serde_json::from_str::<Self>(&response)
+            .ok()
+            .filter(|node| node.kind == "Node")
+            .context("the API server has not returned the Node")
+    }
+
+    fn has_joined(&self, boot_id: &str) -> bool {
+        let is_ready =
+            |condition: &Condition| condition.name == "Ready" && condition.status == "True";
+        self.status.node_info.boot_id == boot_id && self.status.conditions.iter().any(is_ready)
+    }
+
+    /// Returns what the Node means for a change, in the boot with this ID.
+    pub(super) fn state(&self, change: &Change, boot_id: &str) -> NodeState {
+        let annotations = &self.metadata.annotations;
+        let is_pending = match change {
+            Change::Image { .. } => annotations.contains_key(ANNOTATION_PENDING_VERIFICATION),
+            Change::Configuration { owner } => {
+                annotations.get(ANNOTATION_CLAIMED_BY) == Some(owner)
+            }
+        };
+        if !self.has_joined(boot_id) {
+            NodeState::NotJoined
+        } else if is_pending {
+            NodeState::Pending
+        } else {
+            NodeState::Released
+        }
+    }
+}
+
+/// The first cluster and the first user of a kubeconfig, with the credentials as files for curl.
+struct Connection {
+    server: String,
+    authority: PathBuf,
+    certificate: PathBuf,
+    key: PathBuf,
+}
+
+/// A kubeconfig, which is YAML or JSON.
+#[derive(Deserialize)]
+struct Kubeconfig {
+    clusters: Vec<KubeconfigEntry>,
+    users: Vec<KubeconfigEntry>,
+}
+
+#[derive(Deserialize)]
+struct KubeconfigEntry {
+    #[serde(rename = "cluster", alias = "user")]
+    fields: BTreeMap<String, serde_json::Value>,
+}
+
+impl Connection {
+    /// Copies the credentials to `/run`. They may be part of the kubeconfig, or lie behind an
+    /// absolute symlink, which curl could not follow during the trial in a Pod.
+    fn prepare(host: &HostRoot, path: &str) -> anyhow::Result<Self> {
+        let read = |path: &str| {
+            let text = host.read_text(path)?;
+            text.with_context(|| format!("{path} is missing"))
+        };
+        // The error of the parser would quote the file, and so perhaps the key.
+        let Kubeconfig { clusters, users } = serde_saphyr::from_str(&read(path)?)
+            .ok()
+            .context("the kubeconfig is invalid")?;
+        let field = |name: &str| {
+            [clusters.first()?, users.first()?]
+                .into_iter()
+                .find_map(|entry| entry.fields.get(name)?.as_str())
+                .filter(|value| !value.is_empty())
+        };
+        let directory = host.join(RUNTIME_DIRECTORY);
+        fs::create_dir_all(&directory)?;
+        let copy = |name: &str| {
+            let content = if let Some(file) = field(name) {
+                // A relative path starts at the directory of the kubeconfig.
+                let file = Path::new(path).with_file_name(file);
+                read(&file.to_string_lossy())?.into_bytes()
+            } else {
+                field(&format!("{name}-data"))
+                    .and_then(|data| BASE64_STANDARD.decode(data).ok())
+                    .with_context(|| format!("the kubeconfig has no {name}"))?
+            };
+            let copy = directory.join(name);
+            fs::write(&copy, content)?;
+            anyhow::Ok(copy)
+        };
+        Ok(Self {
+            server: field("server")
+                .context("the kubeconfig has no server")?
+                .to_owned(),
+            authority: copy("certificate-authority")?,
+            certificate: copy("client-certificate")?,
+            key: copy("client-key")?,
+        })
+    }
+}
+
+/// Checks whether a default gateway is there. Any request makes the kernel ask for its hardware
+/// address, whatever the gateway then does with the request.
+pub(super) fn gateway(host: &HostRoot, commands: &Commands) -> Gateway {
+    let table = |name: &str| {
+        let bytes = fs::read(host.join("proc/net").join(name)).unwrap_or_default();
+        String::from_utf8_lossy(&bytes).into_owned()
+    };
+    let answers = |gateway: Ipv4Addr| {
+        #[rustfmt::skip]
+        commands.probe("curl", &[
+            &"--silent", &"--max-time", &"5", &"--noproxy", &"*", &"--output", &"/dev/null",
+            &format!("http://{gateway}/"),
+        ]);
+        neighbors(&table("arp")).any(|neighbor| neighbor == gateway)
+    };
+    if default_gateways(&table("route")).any(answers) {
+        Gateway::Reachable
+    } else {
+        Gateway::Lost
+    }
+}
+
+/// Parses `/proc/net/route`. Unlike `ip route`, it has the same form for a plain route, a multipath
+/// route and a nexthop object. Of several next hops, it shows the first.
+fn default_gateways(table: &str) -> impl Iterator<Item = Ipv4Addr> {
+    table.lines().filter_map(|line| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let [_, "00000000", gateway, _, _, _, _, "00000000", ..] = fields[..] else {
+            return None;
+        };
+        // The kernel prints the bytes of the address as a number of its own byte order.
+        let gateway = Ipv4Addr::from(u32::from_str_radix(gateway, 16).ok()?.to_ne_bytes());
+        (!gateway.is_unspecified()).then_some(gateway)
+    })
+}
+
+/// Returns the addresses in `/proc/net/arp` whose hardware address is known.
+fn neighbors(table: &str) -> impl Iterator<Item = Ipv4Addr> {
+    table.lines().filter_map(|line| {
+        let mut fields = line.split_whitespace();
+        let address = fields.next()?.parse().ok()?;
+        let flags = u32::from_str_radix(fields.nth(1)?.strip_prefix("0x")?, 16).ok()?;
+        (flags & COMPLETE_ENTRY != 0).then_some(address)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The lines are those of Linux 6.18. `default via 10.0.0.1` looks the same as the first next
+    /// hop of a multipath route, as a nexthop object, and as a group of them.
+    #[test]
+    fn finds_only_gateways_of_default_routes() {
+        let table =
+            "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT
+eth0\t00000000\t0400000A\t0003\t0\t0\t0\t00000080\t0\t0\t0
+eth0\t00000000\t00000000\t0001\t0\t0\t0\t00000000\t0\t0\t0
+eth0\t00000000\t0200000A\t0003\t0\t0\t100\t00000000\t0\t0\t0
+eth0\t00000000\t0100000A\t0003\t0\t0\t200\t00000000\t0\t0\t0
+eth0\t0000000A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0
+eth0\t0000090A\t0300000A\t0003\t0\t0\t0\t0000FFFF\t0\t0\t0
+";
+        let expected = [[10, 0, 0, 2], [10, 0, 0, 1]].map(Ipv4Addr::from);
+        assert_eq!(Vec::from_iter(default_gateways(table)), expected);
+    }
+
+    #[test]
+    fn incomplete_entry_is_no_neighbor() {
+        let table = "IP address       HW type     Flags       HW address            Mask     Device
+10.0.0.2         0x1         0x0         00:00:00:00:00:00     *        eth0
+10.0.0.1         0x1         0x6         02:00:00:00:00:01     *        eth0
+10.0.0.3         0x1         0x2         02:00:00:00:00:03     *        eth0
+";
+        let expected = [[10, 0, 0, 1], [10, 0, 0, 3]].map(Ipv4Addr::from);
+        assert_eq!(Vec::from_iter(neighbors(table)), expected);
+    }
+}

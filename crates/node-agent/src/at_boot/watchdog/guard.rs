@@ -1,0 +1,402 @@
+//! Observes the node for [the rules](super::rules), and performs their actions.
+//!
+//! This code runs on a system that may be broken in any way, so it trusts nothing to work:
+//!
+//! - Every command and every write has a timeout.
+//! - What cannot be read has not changed. Otherwise, one I/O error would end the protection.
+//! - A note or a message that cannot be written never stops an action.
+//! - The power may fail between any two changes, so each is synced before the next, and the hook
+//!   that would repeat them is removed last.
+
+use std::ffi::OsStr;
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::{fs, io};
+
+use anyhow::Context as _;
+use kairos_host::boot::{Boot, BootState};
+use kairos_host::boot_loader::grub::Grub;
+use kairos_host::boot_loader::{BootLoader as _, Slot};
+use kairos_host::commands::Commands;
+use kairos_host::root::HostRoot;
+use kairos_host::timeout::within;
+
+use super::Environment;
+use super::cluster::{self, Node};
+use super::rules::{
+    Action, MAX_BOOTS, NodeState, Observation, Problem, Reason, Subject, Timeouts, restores_at_boot,
+};
+use crate::host::configuration::{self, Marker};
+use crate::host::files::{OEM, PERSISTENT, unless_missing, write_atomically};
+use crate::host::hooks;
+use crate::host::notes::{GATEWAY_REPORT, Note, Notes};
+use crate::host::plan::{Change, HOOK, Plan};
+
+/// The units that may run the kubelet, whose log explains most failures.
+const KUBELET_UNITS: [&str; 7] = [
+    "kubelet",
+    "k3s",
+    "k3s-agent",
+    "rke2-server",
+    "rke2-agent",
+    "k0scontroller",
+    "k0sworker",
+];
+
+/// Maximum size of the saved log, which may have to fit into `/oem`.
+const MAX_JOURNAL_BYTES: usize = 256 * 1024;
+
+/// One plan on its node, in one boot.
+pub(super) struct Guard<'a> {
+    environment: &'a Environment<'a>,
+    host: &'a HostRoot,
+    commands: Commands,
+    grub: Grub<'a>,
+    notes: Notes<'a>,
+    plan: Plan,
+    boot_id: String,
+}
+
+impl<'a> Guard<'a> {
+    pub(super) fn new(environment: &'a Environment<'a>) -> anyhow::Result<Self> {
+        let host = &environment.host;
+        let plan = Plan::read_running(host)?;
+        Ok(Self {
+            environment,
+            host,
+            commands: environment.commands.with_timeout(environment.timeout),
+            grub: Grub::new(host),
+            notes: Notes::for_change(host, &plan.change),
+            boot_id: host.boot_id()?,
+            plan,
+        })
+    }
+
+    pub(super) fn timeouts(&self) -> Timeouts {
+        Timeouts {
+            join: self.plan.join_seconds.into(),
+            verify: self.plan.verify_seconds.into(),
+        }
+    }
+
+    /// Returns what the watchdog guards in this boot, and counts the boot against an image.
+    pub(super) fn start(&self) -> Subject {
+        match self.plan.change {
+            Change::Configuration { .. } if self.is_boot_of_command() => {
+                Subject::ConfigurationBeforeReboot
+            }
+            Change::Configuration { .. } => Subject::Configuration,
+            // The status would take a boot of the previous image for one of the new image.
+            Change::Image { .. } if self.obsolete().is_some() => Subject::Image { boots: 0 },
+            Change::Image { .. } => Subject::Image {
+                boots: self.count_boot(),
+            },
+        }
+    }
+
+    /// Restores a configuration early in the boot: once more after a fallback, because a stage may
+    /// have been writing or the power may have failed, and after too many boots.
+    pub(super) fn restore_at_boot(&self) -> anyhow::Result<()> {
+        if self.obsolete().is_none() && restores_at_boot(self.count_boot()) {
+            self.begin_restore(Problem::Restarted)?;
+        }
+        if !self.host.exists(&Marker::Restoring.path()) {
+            return Ok(());
+        }
+        if self.restore().is_err() {
+            self.write_note(Note::Incomplete, "");
+        }
+        self.rename_marker(Marker::Restoring, Marker::Restored)
+    }
+
+    /// The Node comes first, because another upgrade may start in the seconds that reading it takes.
+    pub(super) fn observe(&self, is_stopping: bool) -> Observation {
+        let Plan { change, probe, .. } = &self.plan;
+        let node = Node::read(self.host, &self.commands, &probe.kubeconfig, &probe.node)
+            .map_or(NodeState::NoResponse, |node| {
+                node.state(change, &self.boot_id)
+            });
+        let gateway = probe
+            .needs_gateway
+            .then(|| cluster::gateway(self.host, &self.commands));
+        if let Some(gateway) = gateway {
+            let report = format!("{gateway}\n");
+            drop(write_atomically(
+                &self.host.join(GATEWAY_REPORT),
+                report.as_bytes(),
+            ));
+        }
+        let fallback_owner = match change {
+            Change::Image { active, .. } if !self.has_other_image(Slot::Active, active) => {
+                self.grub.fallback_owner()
+            }
+            Change::Image { .. } | Change::Configuration { .. } => None,
+        };
+        Observation {
+            node,
+            gateway,
+            obsolete: self.obsolete(),
+            fallback_owner,
+            is_upgrading: self.grub.is_being_upgraded(),
+            is_stopping,
+        }
+    }
+
+    fn obsolete(&self) -> Option<Reason> {
+        let is_withdrawn = match &self.plan.change {
+            Change::Image { active, passive } => {
+                if Boot::read(self.host).is_ok_and(|boot| boot.state != BootState::Active) {
+                    return Some(Reason::OtherSystem);
+                }
+                self.has_other_image(Slot::Active, active)
+                    || self.has_other_image(Slot::Passive, passive)
+            }
+            Change::Configuration { owner } => matches!(
+                Marker::read(self.host, owner),
+                Ok(None | Some(Marker::Confirmed | Marker::Restored))
+            ),
+        };
+        (is_withdrawn || !self.may_own_hook(OEM)).then_some(Reason::Withdrawn)
+    }
+
+    fn has_other_image(&self, slot: Slot, id: &str) -> bool {
+        self.grub
+            .image_id(slot)
+            .is_some_and(|found| found.to_string() != id)
+    }
+
+    /// Returns `false` if the hook in this directory is known to be gone, or to have another plan.
+    fn may_own_hook(&self, directory: &str) -> bool {
+        match Plan::read_in(self.host, directory) {
+            Ok(plan) => plan.is_some_and(|plan| plan.change == self.plan.change),
+            Err(_) => true,
+        }
+    }
+
+    fn is_boot_of_command(&self) -> bool {
+        self.notes.read(Note::Boots).lines().next() == Some(&self.boot_id)
+    }
+
+    /// Returns `Break` if the process has to end.
+    pub(super) fn perform(&self, action: Action) -> anyhow::Result<ControlFlow<()>> {
+        match action {
+            Action::Record(verification) => {
+                self.write_note(Note::Verification, &format!("{verification}\n"));
+            }
+            Action::Announce { problem, minutes } => self.print(&format!(
+                "{} in {minutes} min; to keep the new one, run: rm /{OEM}/{HOOK}",
+                self.describe(problem)
+            )),
+            Action::SetPrecaution => self
+                .grub
+                .set_precaution(&self.commands)
+                .context("failed to prepare the fallback")?,
+            Action::ClearPrecaution => self
+                .grub
+                .clear_precaution(&self.commands)
+                .context("failed to select the new image for the next boot")?,
+            Action::ForgetBoot => {
+                self.write_note(Note::Boots, &self.other_boots());
+            }
+            Action::FallBack(problem) => return self.fall_back(problem).map(ControlFlow::Break),
+            Action::Retire(reason) => return self.retire(reason).map(ControlFlow::Break),
+            Action::Exit => return Ok(ControlFlow::Break(())),
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Undoes the change, and reboots. There is only one attempt, whatever the boot loader does.
+    fn fall_back(&self, problem: Problem) -> anyhow::Result<()> {
+        match self.plan.change {
+            Change::Image { .. } => {
+                self.grub
+                    .fall_back(&self.commands)
+                    .context("failed to select the previous image")?;
+                self.grub.forget_precaution();
+                // A hook that stays retires in the boot of the previous image.
+                self.tolerate(self.remove_hooks());
+            }
+            Change::Configuration { .. } => {
+                self.begin_restore(problem)?;
+                // GRUB and the stage `rootfs` read /oem before the hook can restore it. The hook
+                // repeats what fails here.
+                drop(self.restore());
+            }
+        }
+        self.print(&format!("{} now", self.describe(problem)));
+        self.save_journal();
+        if let Err(error) = self.commands.run("systemctl", &[&"reboot"]) {
+            // Not `systemctl reboot --force --force`, which first syncs all file systems.
+            self.print(&format!("{error:#}; resetting the machine"));
+            let reset = self.environment.machine.reset();
+            self.tolerate(reset.context("failed to reset the machine"));
+        }
+        Ok(())
+    }
+
+    fn retire(&self, reason: Reason) -> anyhow::Result<()> {
+        match &self.plan.change {
+            // If there is still one, a rollback or a later upgrade has taken its variables over.
+            Change::Image { .. } => self.grub.forget_precaution(),
+            // In the boot of the command, the next NodeOp still needs the copy, which is the
+            // configuration that the node has booted with.
+            Change::Configuration { owner }
+                if !self.is_boot_of_command()
+                    && matches!(Marker::read(self.host, owner), Ok(Some(_))) =>
+            {
+                let remove = |saved: &Path| unless_missing(fs::remove_dir_all(saved));
+                self.tolerate(self.change(configuration::SAVED, remove));
+            }
+            Change::Configuration { .. } => {}
+        }
+        self.remove_hooks()?;
+        self.print(match reason {
+            Reason::Verified => "the node has joined its cluster, and is verified",
+            Reason::Released => {
+                "the node keeps its configuration, because the NodeOp has released it"
+            }
+            Reason::OtherSystem => {
+                "the node does not run the system that this watchdog was armed for"
+            }
+            Reason::Withdrawn => {
+                "the change is confirmed or undone, the watchdog was stopped, or another upgrade \
+                 has started"
+            }
+        });
+        Ok(())
+    }
+
+    /// Without the hook in `/oem`, the second one only starts a watchdog that retires.
+    fn remove_hooks(&self) -> anyhow::Result<()> {
+        let remove = |directory: &str| {
+            if !self.may_own_hook(directory) {
+                return Ok(());
+            }
+            let hook = format!("/{directory}/{HOOK}");
+            self.change(&hook, |hook| unless_missing(fs::remove_file(hook)))
+        };
+        self.tolerate(remove(hooks::SECOND_DIRECTORY));
+        remove(OEM)
+    }
+
+    /// Decides to restore. Fails if a Pod has confirmed the change since the last observation.
+    fn begin_restore(&self, problem: Problem) -> anyhow::Result<()> {
+        if self.host.exists(&Marker::Restoring.path()) {
+            return Ok(());
+        }
+        self.write_note(Note::Problem, &format!("{problem}\n"));
+        self.rename_marker(Marker::Armed, Marker::Restoring)
+    }
+
+    fn rename_marker(&self, from: Marker, to: Marker) -> anyhow::Result<()> {
+        let to = self.host.join(&to.path());
+        self.change(&from.path(), move |from| fs::rename(from, to))
+    }
+
+    fn restore(&self) -> anyhow::Result<()> {
+        let restored = configuration::restore(self.host, &self.commands);
+        for partition in [OEM, PERSISTENT] {
+            self.environment.machine.sync(&self.host.join(partition));
+        }
+        restored.inspect_err(|error| self.print(&format!("{error:#}")))
+    }
+
+    fn save_journal(&self) {
+        let units = KUBELET_UNITS.map(|unit| format!("_SYSTEMD_UNIT={unit}.service"));
+        let mut arguments: Vec<&dyn AsRef<OsStr>> = vec![
+            &"--boot",
+            &"--quiet",
+            &"--no-pager",
+            &"--output=cat",
+            &"--lines=200",
+        ];
+        arguments.extend(units.iter().map(|unit| unit as &dyn AsRef<OsStr>));
+        match self.commands.output("journalctl", &arguments) {
+            Ok(journal) => {
+                let start = journal.len().saturating_sub(MAX_JOURNAL_BYTES);
+                self.write_note(Note::Journal, &journal[journal.ceil_char_boundary(start)..]);
+            }
+            Err(error) => self.print(&format!("{error:#}")),
+        }
+    }
+
+    /// Records this boot, and returns the number of recorded ones. A node that cannot record its
+    /// boots could crash in a loop, so each counts as its last.
+    fn count_boot(&self) -> usize {
+        let mut boots = self.notes.read(Note::Boots);
+        if !boots.lines().any(|boot| boot == self.boot_id) {
+            boots = format!("{boots}{}\n", self.boot_id);
+        }
+        let count = boots.lines().count();
+        if self.write_note(Note::Boots, &boots) {
+            count
+        } else {
+            count.max(MAX_BOOTS)
+        }
+    }
+
+    fn other_boots(&self) -> String {
+        let line = format!("{}\n", self.boot_id);
+        self.notes.read(Note::Boots).replace(&line, "")
+    }
+
+    /// Returns `false` if neither of the two places for [`Notes`] has taken the text.
+    fn write_note(&self, note: Note, text: &str) -> bool {
+        if self.notes.find(note).is_some() && self.notes.read(note) == text {
+            return true;
+        }
+        let spare = format!("{}/{note}", self.notes.spare_directory());
+        // If the directory is missing, so is the persistent partition. Whatever is in its place
+        // would not keep the note.
+        if !self.host.exists(&spare) {
+            let text = text.to_owned();
+            let write = move |path: &Path| write_atomically(path, text.as_bytes());
+            if self
+                .change(&format!("{}/{note}", self.notes.directory()), write)
+                .is_ok()
+            {
+                return true;
+            }
+        }
+        let text = text.to_owned();
+        self.change(&spare, move |path| {
+            fs::create_dir_all(path.parent().unwrap_or(path))?;
+            write_atomically(path, text.as_bytes())
+        })
+        .is_ok()
+    }
+
+    /// Changes the node's file at `path` within the timeout, and syncs its file system.
+    fn change(
+        &self,
+        path: &str,
+        change: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+    ) -> anyhow::Result<()> {
+        let file = self.host.join(path);
+        let directory = file.parent().unwrap_or(&file).to_owned();
+        within(self.environment.timeout, move || change(&file))
+            .with_context(|| format!("failed to change {path}"))?;
+        self.environment.machine.sync(&directory);
+        Ok(())
+    }
+
+    /// Returns the start of a line that announces a fallback.
+    fn describe(&self, problem: Problem) -> String {
+        let (change, remedy) = match self.plan.change {
+            Change::Image { .. } => ("system", "boots the previous image"),
+            Change::Configuration { .. } => ("configuration", "restores the previous one"),
+        };
+        format!("this node {problem} with its new {change}, and {remedy}")
+    }
+
+    /// Prints an error after which the action goes on.
+    fn tolerate(&self, result: anyhow::Result<()>) {
+        if let Err(error) = result {
+            self.print(&format!("{error:#}"));
+        }
+    }
+
+    fn print(&self, line: &str) {
+        self.environment.machine.print(line);
+    }
+}

@@ -1,0 +1,358 @@
+//! Decides when the watchdog undoes a change, and when it ends. Pure.
+//!
+//! The node and the cluster model both call [`Watchdog::step`] every [`POLL_SECONDS`]. Two timeouts
+//! apply: the node has to *join* its cluster, and the operator then has to *verify* it. In
+//! addition, a state has to last for a while before it counts, which is the *grace period*. With
+//! the defaults, these are 30, 30 and 5 minutes:
+//!
+//! | the node | the watchdog |
+//! | --- | --- |
+//! | is not Ready in this boot | undoes the change 30 minutes after the boot |
+//! | gets no response, or lacks its gateway | waits twice as long, because this may be an outage |
+//! | is Ready, and waits for its verification | undoes the change 30 minutes after it has joined |
+//! | is Ready and verified | ends once the node has been Ready for 5 minutes |
+//!
+//! Suppose that the API server is down from minute 20 to minute 40, and that the node is Ready at
+//! minute 41. At minute 40 it is overdue, but the API server has only just begun to say so. Without
+//! the grace period, a good image would fall back.
+//!
+//! The rules never learn whether an action has succeeded. They ask for it again in each step, until
+//! an action ends the process. `docs/decisions/watchdog.md` names the failure that each prevents.
+
+use kairos_host::boot_loader::grub::FallbackOwner;
+use strum::Display;
+
+pub use crate::host::notes::{Gateway, Verification};
+
+/// Seconds since the boot. The wall clock may jump, so the watchdog never reads it.
+pub type Uptime = u64;
+
+/// The time between two steps.
+pub const POLL_SECONDS: u64 = 10;
+/// The number of boots with a change after which the node gives it up, however short they were.
+pub const MAX_BOOTS: usize = 2;
+const MAX_GRACE_SECONDS: u64 = 300;
+/// Minimum time between two announcements on the console.
+const ANNOUNCEMENT_SECONDS: u64 = 60;
+
+/// How long the watchdog waits, in seconds.
+#[derive(Clone, Copy, Debug)]
+pub struct Timeouts {
+    /// From the boot until the node has joined its cluster.
+    pub join: u64,
+    /// From then until the operator has verified the node.
+    pub verify: u64,
+}
+
+impl Timeouts {
+    /// Returns how long a state has to last before the watchdog acts on it.
+    pub fn grace(self) -> u64 {
+        (self.join / 6).min(MAX_GRACE_SECONDS)
+    }
+}
+
+/// What the watchdog guards in this boot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// The image of an upgrade.
+    Image {
+        /// The boots that count against the image, including this one.
+        boots: usize,
+    },
+    /// A NodeOp's change, in the boot in which its command runs.
+    ConfigurationBeforeReboot,
+    /// A NodeOp's change, in a later boot.
+    Configuration,
+}
+
+/// What the API server says about the Node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeState {
+    /// It has not returned the Node, for whatever reason.
+    NoResponse,
+    /// The Node is not Ready with the ID of this boot.
+    NotJoined,
+    /// The Node has joined, and has the annotation that says that the operation is not done with
+    /// it: `pending-verification` for an image, and the NodeOp's claim for a configuration.
+    Pending,
+    /// The Node has joined, and lacks that annotation.
+    Released,
+}
+
+/// What the watchdog finds in one poll.
+#[derive(Clone, Copy, Debug)]
+pub struct Observation {
+    /// The state of the Node.
+    pub node: NodeState,
+    /// `None` if the node needs no gateway.
+    pub gateway: Option<Gateway>,
+    /// Why nothing is left to guard, if that is so.
+    pub obsolete: Option<Reason>,
+    /// Who has set the boot variables that select the previous image, in this boot. `None` also if
+    /// a later upgrade has taken them over.
+    pub fallback_owner: Option<FallbackOwner>,
+    /// `true` while an administrator upgrades the node by hand.
+    pub is_upgrading: bool,
+    /// `true` once systemd has asked the watchdog to stop, as it does at a shutdown.
+    pub is_stopping: bool,
+}
+
+/// Why a change is undone. It is displayed as a clause about the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display)]
+pub enum Problem {
+    /// The timeout to join has expired.
+    #[strum(to_string = "has not joined its cluster")]
+    NotJoined,
+    /// The timeout of the verification has expired.
+    #[strum(to_string = "has not been verified")]
+    NotVerified,
+    /// The node has used up [`MAX_BOOTS`]. See [`restores_at_boot`].
+    #[strum(to_string = "has restarted twice")]
+    Restarted,
+}
+
+/// Why the watchdog removes itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// The node works with its new image.
+    Verified,
+    /// The NodeOp no longer claims the node, which has joined.
+    Released,
+    /// The node has not booted the image of the upgrade.
+    OtherSystem,
+    /// The hook is gone, the change is confirmed or restored, or the slots hold other images.
+    Withdrawn,
+}
+
+/// Something to do on the node. The caller performs the actions of a step in order, and drops the
+/// rest if one fails. Writing a note or a message never counts as failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Notes how far the node has got with its image.
+    Record(Verification),
+    /// Says on the console that the change is going to be undone.
+    Announce {
+        /// Why.
+        problem: Problem,
+        /// The time that is left, rounded up.
+        minutes: u64,
+    },
+    /// Selects the previous image for the next boot, in case this one ends in a crash too.
+    SetPrecaution,
+    /// Selects the new image again.
+    ClearPrecaution,
+    /// Removes this boot from those that count against the image.
+    ForgetBoot,
+    /// Undoes the change, reboots, and ends the process.
+    FallBack(Problem),
+    /// Removes the hooks, and ends the process.
+    Retire(Reason),
+    /// Ends the process. The hook starts it again in the next boot.
+    Exit,
+}
+
+/// What becomes of the change at an uptime, unless the node's state changes first.
+#[derive(Clone, Copy, Debug)]
+enum Deadline {
+    Keep(Uptime, Reason),
+    Undo(Uptime, Problem),
+}
+
+/// Returns `true` if a node restores its configuration before systemd starts. `boots` includes the
+/// boot of the command, and this one.
+pub fn restores_at_boot(boots: usize) -> bool {
+    boots > 1 + MAX_BOOTS
+}
+
+/// What the watchdog remembers during one boot.
+#[derive(Clone, Debug)]
+pub struct Watchdog {
+    subject: Subject,
+    timeouts: Timeouts,
+    /// Whether the node has been [`NodeState::Released`] in this boot.
+    is_verified: bool,
+    /// The uptimes of the first or the last poll that has found each of these states.
+    first_pending: Option<Uptime>,
+    last_joined: Uptime,
+    last_away: Uptime,
+    /// The API server has not said that the node is missing: it has joined, or got no response.
+    last_not_missing: Uptime,
+    last_without_gateway: Uptime,
+    /// When a rollback has first delayed the fallback.
+    first_delay: Option<Uptime>,
+    last_announcement: Uptime,
+}
+
+impl Watchdog {
+    /// Starts to watch. Nothing is known about the time before `now`, so every grace period starts.
+    pub fn new(subject: Subject, timeouts: Timeouts, now: Uptime) -> Self {
+        Self {
+            subject,
+            timeouts,
+            is_verified: false,
+            first_pending: None,
+            last_joined: now,
+            last_away: now,
+            last_not_missing: now,
+            last_without_gateway: 0,
+            first_delay: None,
+            last_announcement: 0,
+        }
+    }
+
+    /// Takes one observation, and returns what to do. `now` must not decrease.
+    pub fn step(&mut self, seen: &Observation, now: Uptime) -> Vec<Action> {
+        if let Some(reason) = seen.obsolete {
+            return end(seen, Action::Retire(reason)).collect();
+        }
+        let node = self.interpret(seen);
+        self.remember(node, seen.gateway, now);
+
+        let mut actions = Vec::from_iter(self.record(node));
+        match self.deadline(node) {
+            Some(Deadline::Keep(due, reason)) if now >= due => {
+                actions.extend(end(seen, Action::Retire(reason)));
+                return actions;
+            }
+            Some(Deadline::Undo(due, problem)) if now < due => {
+                actions.extend(self.announce(problem, due - now, now));
+            }
+            Some(Deadline::Undo(_, problem)) if !self.must_wait(seen, now) => {
+                actions.push(Action::FallBack(problem));
+                return actions;
+            }
+            Some(Deadline::Keep(..) | Deadline::Undo(..)) | None => {}
+        }
+        // An orderly reboot of a verified node is no crash.
+        if seen.is_stopping && self.is_verified {
+            actions.push(Action::ForgetBoot);
+            actions.extend(end(seen, Action::Exit));
+            return actions;
+        }
+        // Kairos clears the variables once it has booted, so each step sets them.
+        if matches!(self.subject, Subject::Image { boots } if boots >= MAX_BOOTS)
+            && !seen.is_upgrading
+        {
+            actions.push(Action::SetPrecaution);
+        }
+        if seen.is_stopping {
+            actions.push(Action::Exit);
+        }
+        actions
+    }
+
+    fn guards_image(&self) -> bool {
+        matches!(self.subject, Subject::Image { .. })
+    }
+
+    /// Returns the state that an observation counts as.
+    fn interpret(&self, seen: &Observation) -> NodeState {
+        let node = match seen.node {
+            // A later annotation belongs to the next upgrade.
+            NodeState::Pending if self.is_verified => NodeState::Released,
+            node => node,
+        };
+        match (node, seen.gateway) {
+            // The verification fails, and the status announces the time for a node that has joined.
+            (NodeState::Pending, _) if self.guards_image() => node,
+            (NodeState::Pending | NodeState::Released, Some(Gateway::Lost)) => {
+                NodeState::NoResponse
+            }
+            _ => node,
+        }
+    }
+
+    fn remember(&mut self, node: NodeState, gateway: Option<Gateway>, now: Uptime) {
+        match node {
+            NodeState::Pending | NodeState::Released => self.last_joined = now,
+            NodeState::NoResponse | NodeState::NotJoined => self.last_away = now,
+        }
+        if node != NodeState::NotJoined {
+            self.last_not_missing = now;
+        }
+        if node == NodeState::Pending {
+            self.first_pending.get_or_insert(now);
+        }
+        if gateway == Some(Gateway::Lost) {
+            self.last_without_gateway = now;
+        }
+        self.is_verified |= node == NodeState::Released;
+    }
+
+    fn record(&self, node: NodeState) -> Option<Action> {
+        match node {
+            _ if !self.guards_image() => None,
+            NodeState::Pending => Some(Action::Record(Verification::Pending)),
+            NodeState::Released => Some(Action::Record(Verification::Done)),
+            NodeState::NoResponse | NodeState::NotJoined => None,
+        }
+    }
+
+    /// Returns `None` if the node may stay in this state for as long as it likes.
+    fn deadline(&self, node: NodeState) -> Option<Deadline> {
+        let Timeouts { join, verify } = self.timeouts;
+        let grace = self.timeouts.grace();
+        // A slow command or a blocked drain may delay the reboot for hours.
+        let is_before_reboot = self.subject == Subject::ConfigurationBeforeReboot;
+        let start = if is_before_reboot {
+            self.last_joined
+        } else {
+            0
+        };
+        Some(match node {
+            NodeState::NotJoined => {
+                let due = (start + join).max(self.last_not_missing + grace);
+                Deadline::Undo(due, Problem::NotJoined)
+            }
+            NodeState::NoResponse => {
+                let due = (start + 2 * join).max(self.last_joined + grace);
+                Deadline::Undo(due, Problem::NotJoined)
+            }
+            NodeState::Pending if is_before_reboot => return None,
+            NodeState::Pending => {
+                // After an outage, the operator gets a grace period. The wait at most doubles,
+                // because a control plane may restart in a loop.
+                let timeout = self.first_pending? + verify;
+                let due = (self.last_away + grace).clamp(timeout, timeout + verify);
+                Deadline::Undo(due, Problem::NotVerified)
+            }
+            NodeState::Released if self.guards_image() => {
+                let due = self.last_away.max(self.last_without_gateway) + grace;
+                Deadline::Keep(due, Reason::Verified)
+            }
+            NodeState::Released => Deadline::Keep(0, Reason::Released),
+        })
+    }
+
+    fn announce(&mut self, problem: Problem, seconds_left: u64, now: Uptime) -> Option<Action> {
+        if seconds_left > 2 * self.timeouts.grace()
+            || now < self.last_announcement + ANNOUNCEMENT_SECONDS
+        {
+            return None;
+        }
+        self.last_announcement = now;
+        let minutes = seconds_left.div_ceil(60);
+        Some(Action::Announce { problem, minutes })
+    }
+
+    /// Returns `true` if a fallback that is due has to wait for another writer of the boot
+    /// variables. A rollback reboots the node itself, after its drain. If it has not done so after
+    /// a grace period, the watchdog takes over.
+    fn must_wait(&mut self, seen: &Observation, now: Uptime) -> bool {
+        if !self.guards_image() {
+            return false;
+        }
+        seen.is_upgrading
+            || seen.fallback_owner == Some(FallbackOwner::Rollback)
+                && now < *self.first_delay.get_or_insert(now) + self.timeouts.grace()
+    }
+}
+
+/// Returns the actions that end the process without a fallback. The precaution goes first, because
+/// nothing would clear it later, and the node would boot its previous image.
+fn end(seen: &Observation, last: Action) -> impl Iterator<Item = Action> {
+    (seen.fallback_owner == Some(FallbackOwner::Watchdog))
+        .then_some(Action::ClearPrecaution)
+        .into_iter()
+        .chain([last])
+}

@@ -1,0 +1,130 @@
+//! Saves and restores the configuration of a node, for a NodeOp with `fallbackAfterSeconds`.
+//!
+//! The state of the NodeOp's change is the name of one file, the *marker*, which contains the
+//! NodeOp. A Pod and the watchdog both rename it, so a change cannot be confirmed and restored too:
+//!
+//! ```text
+//! armed --(confirm)--> confirmed
+//!   \---(watchdog)---> restoring --(next boot)--> restored
+//! ```
+
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use api_types::agent::MARKER_DIRECTORY;
+use kairos_host::commands::Commands;
+use kairos_host::root::HostRoot;
+use strum::{Display, EnumIter, IntoEnumIterator as _};
+
+use crate::host::files::OEM;
+use crate::host::{hooks, image_files, notes, plan};
+
+/// The configuration from before the change, with the same paths as on the node.
+pub(crate) const SAVED: &str = "/usr/local/.kairos/configuration/saved";
+/// The files that a restore has replaced or deleted.
+pub(crate) const REJECTED: &str = "/usr/local/.kairos/configuration/rejected";
+/// What is neither saved nor restored. A used `next_entry` in `grubenv` must not come back.
+const EXCLUDED: [&str; 5] = [
+    "grubenv",
+    "lost+found",
+    plan::HOOK,
+    image_files::HOOK,
+    notes::SPARE_DIRECTORY,
+];
+
+/// The state of a NodeOp's change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter)]
+#[strum(serialize_all = "lowercase")]
+pub(crate) enum Marker {
+    Armed,
+    Confirmed,
+    Restoring,
+    Restored,
+}
+
+impl Marker {
+    pub(crate) fn path(self) -> String {
+        format!("{MARKER_DIRECTORY}/{self}")
+    }
+
+    /// Returns `None` if the node has no marker of this NodeOp. The states are tried in the order
+    /// of the renames, so a rename in between cannot hide the marker.
+    pub(crate) fn read(host: &HostRoot, owner: &str) -> anyhow::Result<Option<Self>> {
+        for marker in Self::iter() {
+            if host.read_text(&marker.path())?.as_deref() == Some(owner) {
+                return Ok(Some(marker));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Copies the configuration to [`SAVED`]. `commands` are those of the node.
+pub(crate) fn save(host: &HostRoot, commands: &Commands) -> anyhow::Result<()> {
+    // Without it, a restore would keep the files that the command adds there.
+    fs::create_dir_all(host.join(hooks::SECOND_DIRECTORY))?;
+    mirror(commands, &host.join("/"), &host.join(SAVED), None)
+}
+
+/// Makes the configuration equal to [`SAVED`]. This may be interrupted and repeated. On a full
+/// disk, it gives up the rejected files.
+pub(crate) fn restore(host: &HostRoot, commands: &Commands) -> anyhow::Result<()> {
+    let [root, saved, rejected] = ["/", SAVED, REJECTED].map(|path| host.join(path));
+    ensure!(saved.is_dir(), "{SAVED} is missing");
+    mirror(commands, &saved, &root, Some(&rejected))
+        .or_else(|_| mirror(commands, &saved, &root, None))
+}
+
+/// Makes the configuration below the root `to` equal to that below the root `from`. Keeps what it
+/// replaces or deletes below `backup`. A directory that fails does not stop the others.
+fn mirror(
+    commands: &Commands,
+    from: &Path,
+    to: &Path,
+    backup: Option<&Path>,
+) -> anyhow::Result<()> {
+    let mirror_directory = |directory: &str| {
+        // With the slash, rsync copies what is in the directory.
+        let [source, target] = [from, to].map(|root| root.join(format!("{directory}/")));
+        fs::create_dir_all(&target)?;
+        let mut arguments: Vec<OsString> =
+            ["--archive", "--acls", "--xattrs", "--checksum", "--delete"]
+                .map(OsString::from)
+                .into_iter()
+                .chain(EXCLUDED.map(|name| format!("--exclude=/{name}").into()))
+                .collect();
+        if let Some(backup) = backup.map(|root| root.join(directory)) {
+            fs::create_dir_all(&backup)?;
+            arguments.extend(["--backup".into(), "--backup-dir".into(), backup.into()]);
+        }
+        arguments.extend([source.into(), target.into()]);
+        let arguments: Vec<&dyn AsRef<OsStr>> = arguments.iter().map(|word| word as _).collect();
+        commands.run("rsync", &arguments)
+    };
+    let mut result = Ok(());
+    for directory in directories(from) {
+        let mirrored = mirror_directory(&directory);
+        result = result.and(mirrored.with_context(|| format!("failed to copy /{directory}")));
+    }
+    result
+}
+
+/// Returns the directories of the configuration that exist below `root`, relative to it.
+fn directories(root: &Path) -> Vec<String> {
+    let mut in_etc: Vec<String> = fs::read_dir(root.join(image_files::STATE))
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
+        .filter(|name| name.starts_with("etc-") && name.strip_suffix(".bind").is_some())
+        .map(|name| format!("{}/{name}", image_files::STATE))
+        .collect();
+    in_etc.sort_unstable();
+    [OEM, hooks::SECOND_DIRECTORY]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(in_etc)
+        .filter(|directory| root.join(directory).is_dir())
+        .collect()
+}

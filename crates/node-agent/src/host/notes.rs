@@ -1,0 +1,154 @@
+//! The small files in which the rollback watchdog remembers a change across boots, and from which
+//! the steps learn what it has seen and done.
+//!
+//! The notes are on the persistent partition, in a directory that arming creates. A bad image may
+//! fill that partition, or not mount it. The watchdog then keeps a note in `/oem` instead, where it
+//! hides the first one. Otherwise the node would not count its crashes, and the status would say
+//! that the image has not booted.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use api_types::agent::CONFIGURATION_DIRECTORY;
+use kairos_host::root::HostRoot;
+use strum::{Display, EnumString};
+
+use crate::host::files::unless_missing;
+use crate::host::plan::Change;
+
+/// The directory in `/oem` for the notes that the persistent partition has not taken.
+pub(super) const SPARE_DIRECTORY: &str = ".rollback-watchdog";
+/// Where the watchdog reports the [`Gateway`] in this boot, if its plan needs one.
+pub(crate) const GATEWAY_REPORT: &str = "/run/rollback-watchdog/network";
+/// Maximum number of characters from a note in a message.
+const MAX_QUOTED_CHARACTERS: usize = 200;
+
+/// A note. Its file has this name in kebab case.
+#[derive(Clone, Copy, Debug, Display)]
+#[strum(serialize_all = "kebab-case")]
+pub(crate) enum Note {
+    /// The IDs of the boots that count against the change, one per line. For a NodeOp, the first is
+    /// the boot of its command.
+    Boots,
+    /// The [`Verification`] of an image, once the node has joined with it.
+    Verification,
+    /// The version of the previous image.
+    PreviousVersion,
+    /// The [`Probe`](super::plan::Probe) of a NodeOp, for further Pods of its Job.
+    Probe,
+    /// Why a configuration was restored, as a clause about the node.
+    Problem,
+    /// Exists if that restore has failed for some files.
+    Incomplete,
+    /// The end of the kubelet's log at the time of the fallback.
+    Journal,
+}
+
+/// Whether the operator has verified a node that has joined with a new image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
+#[strum(serialize_all = "lowercase")]
+pub enum Verification {
+    /// The Node has the annotation `pending-verification`.
+    Pending,
+    /// The Node has been Ready without it.
+    Done,
+}
+
+/// Whether a node that needs a gateway reaches one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
+#[strum(serialize_all = "lowercase")]
+pub enum Gateway {
+    /// One of its default gateways answers.
+    Reachable,
+    /// It has no default gateway, or none answers.
+    Lost,
+}
+
+impl Gateway {
+    /// Returns `None` if no watchdog has reported in this boot.
+    pub(crate) fn reported(host: &HostRoot) -> Option<Self> {
+        host.read_text(GATEWAY_REPORT).ok()??.trim().parse().ok()
+    }
+}
+
+/// The notes about the last upgrade, or about the last NodeOp with a watchdog.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Notes<'a> {
+    host: &'a HostRoot,
+    directory: &'static str,
+}
+
+impl<'a> Notes<'a> {
+    pub(crate) fn for_image(host: &'a HostRoot) -> Self {
+        let directory = "/usr/local/.kairos/rollback-watchdog";
+        Self { host, directory }
+    }
+
+    pub(crate) fn for_configuration(host: &'a HostRoot) -> Self {
+        let directory = CONFIGURATION_DIRECTORY;
+        Self { host, directory }
+    }
+
+    pub(crate) fn for_change(host: &'a HostRoot, change: &Change) -> Self {
+        match change {
+            Change::Image { .. } => Self::for_image(host),
+            Change::Configuration { .. } => Self::for_configuration(host),
+        }
+    }
+
+    /// Returns the directory on the persistent partition.
+    pub(crate) fn directory(&self) -> &'static str {
+        self.directory
+    }
+
+    /// Returns the directory in `/oem`, which exists only if a note has needed it.
+    pub(crate) fn spare_directory(&self) -> String {
+        let name = Path::new(self.directory).file_name().unwrap_or_default();
+        format!("/oem/{SPARE_DIRECTORY}/{}", name.display())
+    }
+
+    /// Returns the path of a note on the node, if it exists.
+    pub(crate) fn find(&self, note: Note) -> Option<String> {
+        [&self.spare_directory(), self.directory]
+            .into_iter()
+            .map(|directory| format!("{directory}/{note}"))
+            .find(|path| self.host.exists(path))
+    }
+
+    /// Returns the text of a note, which is empty if the note is missing or cannot be read.
+    pub(crate) fn read(&self, note: Note) -> String {
+        self.find(note)
+            .and_then(|path| self.host.read_text(&path).ok()?)
+            .unwrap_or_default()
+    }
+
+    /// Like [`Self::read`], shortened and without characters that do not belong in a message.
+    pub(crate) fn quote(&self, note: Note) -> String {
+        self.read(note)
+            .chars()
+            .filter(|character| matches!(character, ' '..='~'))
+            .take(MAX_QUOTED_CHARACTERS)
+            .collect()
+    }
+
+    /// Returns `None` unless the node has joined its cluster with the new image.
+    pub(crate) fn verification(&self) -> Option<Verification> {
+        self.read(Note::Verification).trim().parse().ok()
+    }
+
+    /// Removes both directories, with everything in them.
+    pub(crate) fn clear(&self) -> io::Result<()> {
+        self.clear_spare()?;
+        unless_missing(fs::remove_dir_all(self.host.join(self.directory)))
+    }
+
+    /// Removes the notes in `/oem`, so that they no longer hide those on the persistent partition.
+    pub(crate) fn clear_spare(&self) -> io::Result<()> {
+        let spare = self.host.join(&self.spare_directory());
+        unless_missing(fs::remove_dir_all(&spare))?;
+        // Fails while the other kind of change has notes there.
+        drop(spare.parent().map(fs::remove_dir));
+        Ok(())
+    }
+}

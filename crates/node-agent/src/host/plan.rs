@@ -1,0 +1,199 @@
+//! What the rollback watchdog guards, and the hook that carries this plan into later boots.
+//!
+//! The hook writes the plan and a systemd unit to `/run`, and the unit starts a copy of this
+//! binary. The watchdog keeps comparing its plan with the one in `/oem`, so removing that hook
+//! stops it, and so does the hook of a later operation.
+
+use std::collections::BTreeMap;
+
+use anyhow::Context as _;
+use kairos_host::root::HostRoot;
+use serde::{Deserialize, Serialize};
+
+use crate::host::files::OEM;
+
+/// The file name of the hook.
+pub(crate) const HOOK: &str = "95_rollback_watchdog.yaml";
+/// Has the files that a watchdog needs for only one boot.
+pub(crate) const RUNTIME_DIRECTORY: &str = "/run/rollback-watchdog";
+/// The plan of the watchdog that runs in this boot, as JSON.
+pub(crate) const RUNNING_PLAN: &str = "/run/rollback-watchdog/plan.json";
+/// The name of the systemd unit.
+pub(crate) const UNIT: &str = "rollback-watchdog.service";
+/// The directory of that unit.
+pub(crate) const UNIT_DIRECTORY: &str = "/run/systemd/system";
+
+/// The copy of this binary for an upgrade. The new image may fail to mount the persistent
+/// partition, but it cannot boot without this one. `/oem` is too small.
+pub(crate) const BINARY_FOR_IMAGE: &str = "/run/initramfs/cos-state/node-agent";
+/// The copy for a NodeOp. Its hook has to run in a stage in which immucore hides the state
+/// partition, and the saved configuration is on the persistent partition anyway.
+pub(crate) const BINARY_FOR_CONFIGURATION: &str = "/usr/local/.kairos/node-agent";
+
+/// Everything that an operation tells its watchdog.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Plan {
+    /// What to undo.
+    pub change: Change,
+    /// The time from the boot until the node has to have joined its cluster.
+    pub join_seconds: u32,
+    /// The time from then until the change has to be verified.
+    pub verify_seconds: u32,
+    /// The result of the trial.
+    pub probe: Probe,
+}
+
+/// What the watchdog would undo. No two operations have the same value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Change {
+    /// An upgrade.
+    Image {
+        /// The ID of the new image, in hexadecimal.
+        active: String,
+        /// The ID of the previous image.
+        passive: String,
+    },
+    /// The command of a NodeOp.
+    Configuration {
+        /// That NodeOp as its claim names it: `NAMESPACE/NAME@UID`.
+        owner: String,
+    },
+}
+
+/// How the watchdog finds out whether its node is in the cluster. Its trial prints this as JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Probe {
+    /// The name of the Node.
+    pub node: String,
+    /// The path of the kubelet's kubeconfig, with which the watchdog reads that Node.
+    pub kubeconfig: String,
+    /// `true` for a control-plane node that has reached a gateway before the change. Such a node
+    /// talks to its own API server, so it looks healthy even without a network.
+    pub needs_gateway: bool,
+}
+
+impl Change {
+    /// Returns the path of the binary that guards this change.
+    pub fn binary(&self) -> &'static str {
+        match self {
+            Self::Image { .. } => BINARY_FOR_IMAGE,
+            Self::Configuration { .. } => BINARY_FOR_CONFIGURATION,
+        }
+    }
+}
+
+impl Plan {
+    /// Returns the plan of the armed watchdog, or `None` if `/oem` has no hook with a plan.
+    pub(crate) fn read(host: &HostRoot) -> anyhow::Result<Option<Self>> {
+        Self::read_in(host, OEM)
+    }
+
+    /// Like [`Self::read`], for the hook in this directory.
+    pub(crate) fn read_in(host: &HostRoot, directory: &str) -> anyhow::Result<Option<Self>> {
+        let hook = host.read_text(&format!("{directory}/{HOOK}"))?;
+        Ok(hook.and_then(|hook| Self::from_hook(&hook)))
+    }
+
+    /// Returns the plan with which the watchdog was started in this boot.
+    pub(crate) fn read_running(host: &HostRoot) -> anyhow::Result<Self> {
+        let json = host.read_text(RUNNING_PLAN)?.unwrap_or_default();
+        serde_json::from_str(&json).with_context(|| format!("failed to read {RUNNING_PLAN}"))
+    }
+
+    fn from_hook(hook: &str) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct CloudConfig {
+            stages: BTreeMap<String, Vec<Stage>>,
+        }
+        #[derive(Deserialize)]
+        struct Stage {
+            #[serde(default)]
+            files: Vec<File>,
+        }
+        #[derive(Deserialize)]
+        struct File {
+            path: String,
+            content: String,
+        }
+
+        let file = serde_saphyr::from_str::<CloudConfig>(hook)
+            .ok()?
+            .stages
+            .into_values()
+            .flatten()
+            .flat_map(|stage| stage.files)
+            .find(|file| file.path == RUNNING_PLAN)?;
+        serde_json::from_str(&file.content).ok()
+    }
+
+    /// Returns the plan as one line. It never contains `{{`, at which Kairos would start to expand
+    /// a Go template.
+    pub(crate) fn to_json(&self) -> String {
+        // Serializing plain values cannot fail.
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// Returns the systemd unit. It has no default dependencies, so that it also starts if a later
+    /// stage hangs, but it waits for the partitions. At a shutdown, the watchdog gets SIGTERM while
+    /// they are still mounted. The binary is missing in the recovery system, and after a reset.
+    ///
+    /// With SELinux, the shell gives the process the domain of an ordinary service, whatever the
+    /// label of the binary is.
+    pub(crate) fn to_unit(&self) -> String {
+        let binary = self.change.binary();
+        format!(
+            "[Unit]
+Description=Undoes an upgrade or a change unless the node works with it
+DefaultDependencies=no
+IgnoreOnIsolate=yes
+Conflicts=shutdown.target
+Before=shutdown.target
+After=oem.mount usr-local.mount run-initramfs-cos\\x2dstate.mount
+ConditionPathExists={binary}
+[Service]
+KillMode=mixed
+Restart=on-failure
+StandardOutput=journal+console
+ExecStart=/bin/sh -c 'exec {binary} watchdog watch'
+"
+        )
+    }
+
+    /// Returns the cloud config that starts the watchdog. Its stage runs before systemd reads its
+    /// units, and before the stage in which other cloud configs usually write files.
+    pub fn to_hook(&self) -> String {
+        let unit = self.to_unit().trim_end().replace('\n', "\n            ");
+        let plan = self.to_json();
+        let binary = self.change.binary();
+        let restore = match self.change {
+            Change::Image { .. } => String::new(),
+            Change::Configuration { .. } => {
+                format!("        - test ! -e {binary} || {binary} watchdog boot\n")
+            }
+        };
+        format!(
+            "#cloud-config
+# To keep the change that this watchdog guards, run: rm /{OEM}/{HOOK}
+name: Rollback watchdog
+stages:
+  initramfs.before:
+    - name: Start the watchdog
+      files:
+        - path: {UNIT_DIRECTORY}/{UNIT}
+          permissions: 0644
+          content: |
+            {unit}
+        - path: {RUNNING_PLAN}
+          permissions: 0600
+          content: |
+            {plan}
+      commands:
+        - mkdir -p {UNIT_DIRECTORY}/sysinit.target.wants
+        - ln -sf ../{UNIT} {UNIT_DIRECTORY}/sysinit.target.wants/
+{restore}"
+        )
+    }
+}
