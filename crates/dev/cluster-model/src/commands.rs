@@ -5,6 +5,7 @@ use api_types::names::{
     AGENT_CONTAINER, ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT, ENV_NODE_IS_NEW,
     ENV_NODE_IS_UNVERIFIED, ENV_NODE_RUNS_FAILED_SYSTEM, ENV_VERIFY_TIMEOUT_SECONDS,
 };
+use node_agent::at_boot::watchdog::rules::{Gateway, Timeouts};
 use serde_json::Value;
 
 use crate::setting::Setting;
@@ -236,18 +237,18 @@ impl World {
             let before = self.machines[node].passive.clone();
             install(self.machine(node), pod, image, text(&options["requestId"]));
             self.check_previous_image_is_kept(node, &before);
-            let machine = self.machine(node);
-            machine.watchdog = options["fallbackAfterSeconds"]
+            self.note_new_image(node);
+            let timeouts = options["fallbackAfterSeconds"]
                 .as_u64()
-                .map(|seconds| Watchdog {
-                    subject: Subject::Image,
-                    armed_in: machine.boot,
-                    join_seconds: seconds,
-                    verify_seconds: seconds.max(verify_timeout + 120),
-                    watch: None,
+                .map(|join| Timeouts {
+                    join,
+                    verify: join.max(verify_timeout + 120),
                 });
-            if let Some(watchdog) = &machine.watchdog {
-                return Exit::new(0, format!("WatchdogArmed {}s", watchdog.verify_seconds));
+            let machine = self.machine(node);
+            machine.watchdog =
+                timeouts.map(|timeouts| Watchdog::new(Subject::Image, machine.boot, timeouts));
+            if let Some(timeouts) = timeouts {
+                return Exit::new(0, format!("WatchdogArmed {}s", timeouts.verify));
             }
         } else if options["stage"] == "Recovery" || self.machines[node].is_up_to_date(&image) {
             self.check_recovery_write(operation, node, &image.image);
@@ -266,7 +267,9 @@ impl World {
             Exit::new(1, format!("FellBack {version}; the node is back"))
         } else if !booted.is_same(image) {
             Exit::new(1, format!("WrongVersion {version}; not the target"))
-        } else if self.suffers_from(node, Setting::ImageFailsVerification) {
+        } else if self.suffers_from(node, Setting::ImageFailsVerification)
+            || self.gateway(node) == Some(Gateway::Lost)
+        {
             Exit::new(
                 1,
                 format!("NoNetwork {version}; the gateway does not answer"),
@@ -304,6 +307,7 @@ impl World {
                 if request.is_some() {
                     self.check_rollback_write(operation, node);
                 }
+                self.announce_rollback(node);
                 self.machine(node).select_passive();
                 Exit::new(0, "")
             }
@@ -352,7 +356,7 @@ impl World {
             return None;
         }
         self.check_reboot(&state.operation, node);
-        self.forget_orderly_boot(node);
+        self.stop_watchdog(node);
         self.reboot(node);
         None
     }

@@ -2,6 +2,7 @@
 //! The module `watchdog` decides when.
 
 use api_types::names::WATCHDOG_CONTAINER;
+use node_agent::at_boot::watchdog::rules::Timeouts;
 use serde_json::Value;
 
 use crate::commands::flag;
@@ -82,20 +83,19 @@ impl World {
                     boot: machine.boot,
                 });
                 let seconds = flag(container, "--seconds")?.parse().unwrap();
-                machine.watchdog = Some(Watchdog {
-                    subject: Subject::Configuration,
-                    armed_in: machine.boot,
-                    join_seconds: seconds,
-                    verify_seconds: seconds,
-                    watch: None,
-                });
+                let timeouts = Timeouts {
+                    join: seconds,
+                    verify: seconds,
+                };
+                machine.watchdog = Some(Watchdog::new(
+                    Subject::Configuration,
+                    machine.boot,
+                    timeouts,
+                ));
             }
             (_, None) => return Some(failure("The change could not be confirmed.")),
             (_, Some(_)) => {
                 configuration.guard.as_mut()?.marker = Marker::Confirmed;
-                machine
-                    .watchdog
-                    .take_if(|watchdog| watchdog.subject == Subject::Configuration);
                 self.pods.get_mut(pod.name())?.has_confirmed = true;
             }
         }

@@ -153,7 +153,7 @@ impl World {
     }
 
     fn boot(&mut self, name: &str) {
-        self.fall_back_after_second_boot(name);
+        self.prepare_boot(name);
         let now = self.now;
         let clock_error = self.apps.boot_clock_error;
         let machine = self.machine(name);
@@ -290,6 +290,7 @@ impl World {
             }
         }
         for name in &nodes {
+            self.note_release(name);
             self.run_watchdog(name);
         }
     }

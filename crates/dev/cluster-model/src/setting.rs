@@ -65,6 +65,8 @@ pub(crate) enum Setting {
     ImageCutsOffApi,
     /// The controller manager does not run, so that no Job gets a Pod. The verification fails.
     ImageLacksControllerManager,
+    /// A control-plane node is Ready, because it talks to its own API server, but has no gateway.
+    ImageLosesGateway,
 
     /// The kubelet stops as soon as the command has started.
     CommandStopsKubelet,
@@ -141,12 +143,15 @@ impl Setting {
         )
     }
 
-    /// Returns `true` if the image can keep every operation from running, until the node falls
-    /// back.
+    /// Returns `true` if the image can keep every operation from running until the node falls back,
+    /// or if only the watchdog detects its defect.
     pub(crate) fn needs_watchdog(self) -> bool {
         matches!(
             self,
-            Self::ImageStartsNoPod | Self::ImageCutsOffApi | Self::ImageLacksControllerManager
+            Self::ImageStartsNoPod
+                | Self::ImageCutsOffApi
+                | Self::ImageLacksControllerManager
+                | Self::ImageLosesGateway
         )
     }
 

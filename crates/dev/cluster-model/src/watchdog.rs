@@ -1,15 +1,18 @@
-//! The rollback watchdog on each machine, with the rules of `docs/decisions/watchdog.md`. The tests
-//! of the node agent run the real script.
+//! Runs the node agent's real rules for the rollback watchdog on each machine. This module only
+//! observes for them, and performs their actions. The oracles in `guarantees` judge the outcome.
+
+use std::ops::ControlFlow;
 
 use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_PENDING_VERIFICATION};
+use node_agent::at_boot::watchdog::rules::{
+    self, Action, FallbackOwner, Gateway, NodeState, Observation, POLL_SECONDS, Reason,
+    restores_at_boot,
+};
 
 use crate::machines::is_ready;
-use crate::state::machine::{Power, Sighting, Subject, Watch};
-use crate::time::Seconds;
+use crate::setting::Setting;
+use crate::state::machine::{Marker, Power, Role, Subject, Watchdog};
 use crate::world::World;
-
-/// Maximum time for which a state has to last before the watchdog acts on it.
-const MAX_SETTLE: Seconds = 300;
 
 impl World {
     /// Returns `true` if the watchdog runs on the machine, and may still reboot it.
@@ -21,13 +24,11 @@ impl World {
             })
     }
 
-    /// Returns `true` if the machine has joined its cluster, and falls back unless it is verified.
+    /// Returns `true` if the machine has to fall back unless it is verified.
     pub(crate) fn awaits_verification(&self, name: &str) -> bool {
-        let watchdog = self.machines[name].watchdog.as_ref();
         self.is_watchdog_running(name)
-            && watchdog
-                .and_then(|watchdog| watchdog.watch.as_ref())
-                .is_some_and(|watch| !watch.is_verified)
+            && !self.machines[name].runs_passive
+            && !self.history.nodes[name].was_released
             && self.has_pending_verification(name)
     }
 
@@ -36,135 +37,211 @@ impl World {
             .is_some_and(|node| node.annotation(ANNOTATION_PENDING_VERIFICATION).is_some())
     }
 
-    /// Applies the precaution that the watchdog takes in the second boot of an image: if that boot
-    /// ends too, the next one is of the previous image. The node agent takes it for no rollback.
-    pub(crate) fn fall_back_after_second_boot(&mut self, name: &str) {
+    /// Returns `true` if the API server shows the Node as Ready in the machine's current boot.
+    pub(crate) fn has_joined(&self, name: &str) -> bool {
+        self.api_up_since.is_some()
+            && self.node(name).is_some_and(|node| {
+                is_ready(&node)
+                    && node["status"]["nodeInfo"]["bootID"] == self.machines[name].boot_id()
+            })
+    }
+
+    /// Returns `None` for a worker, which is not Ready without a network anyway.
+    pub(crate) fn gateway(&self, name: &str) -> Option<Gateway> {
+        (self.machines[name].role == Role::ControlPlane).then(|| {
+            if self.suffers_from(name, Setting::ImageLosesGateway) {
+                Gateway::Lost
+            } else {
+                Gateway::Reachable
+            }
+        })
+    }
+
+    /// Does what the boot loader and the watchdog's hook do before the machine starts its next boot.
+    pub(crate) fn prepare_boot(&mut self, name: &str) {
+        let is_armed = self.is_change_armed(name);
         let machine = self.machine(name);
-        let Some(watchdog) = &machine.watchdog else {
+        let Some(watchdog) = &mut machine.watchdog else {
             return;
         };
-        match watchdog.subject {
-            _ if machine.boot < watchdog.armed_in + 2 => return,
-            Subject::Image if machine.stays_passive => return,
-            Subject::Image => {
-                machine.watchdog = None;
+        watchdog.process = None;
+        match (watchdog.subject, watchdog.fallback_owner.take()) {
+            (Subject::Image, Some(FallbackOwner::Watchdog)) if !machine.stays_passive => {
                 machine.select_passive();
             }
-            Subject::Configuration => self.restore_configuration(name),
+            (Subject::Configuration, _) if is_armed => {
+                watchdog.boots.insert(machine.boot + 1);
+                if !restores_at_boot(watchdog.boots.len()) {
+                    return;
+                }
+                self.restore_configuration(name);
+            }
+            _ => return,
         }
         self.history.node(name).fallbacks += 1;
         self.log(format!("{name} has restarted twice, and falls back"));
     }
 
-    /// An orderly reboot does not count against an image that is verified in this boot.
-    pub(crate) fn forget_orderly_boot(&mut self, name: &str) {
-        let machine = self.machine(name);
-        if let Some(watchdog) = &mut machine.watchdog
-            && let Some(watch) = &watchdog.watch
-            && watch.boot == machine.boot
-            && watch.is_verified
-        {
-            watchdog.armed_in += 1;
+    /// Tells a running watchdog that a rollback is about to set the boot variables.
+    pub(crate) fn announce_rollback(&mut self, name: &str) {
+        if let Some(watchdog) = &mut self.machine(name).watchdog {
+            watchdog.fallback_owner = Some(FallbackOwner::Rollback);
         }
     }
 
-    /// Returns `true` if the Node shows that the watchdog's operation has not finished with it.
-    fn is_pending(&self, name: &str, subject: Subject) -> bool {
-        match (subject, &self.machines[name].configuration.guard) {
-            (Subject::Configuration, Some(guard)) => self
-                .node(name)
-                .is_some_and(|node| node.annotation(ANNOTATION_CLAIMED_BY) == Some(&guard.owner)),
-            _ => self.has_pending_verification(name),
-        }
-    }
-
-    pub(crate) fn sighting(&self, name: &str) -> Sighting {
-        if self.api_up_since.is_none() {
-            return Sighting::Unknown;
-        }
-        match self.node(name) {
-            None => Sighting::Unknown,
-            Some(node)
-                if is_ready(&node)
-                    && node["status"]["nodeInfo"]["bootID"] == self.machines[name].boot_id() =>
-            {
-                Sighting::Joined
-            }
-            Some(_) => Sighting::Absent,
-        }
-    }
-
+    /// Starts the watchdog, and lets it poll when that is due.
     pub(crate) fn run_watchdog(&mut self, name: &str) {
         if !self.is_watchdog_running(name) {
             return;
         }
         let now = self.now;
-        let sighting = self.sighting(name);
-        let subject = self.machines[name].watchdog.as_ref().unwrap().subject;
-        let is_pending = self.is_pending(name, subject);
         let machine = self.machines.get_mut(name).unwrap();
-        let is_done = match subject {
-            Subject::Image => machine.runs_passive,
-            Subject::Configuration => sighting == Sighting::Joined && !is_pending,
-        };
-        if is_done {
-            machine.watchdog = None;
-            return;
-        }
-        let (boot, booted_at) = (machine.boot, machine.booted_at);
         let watchdog = machine.watchdog.as_mut().unwrap();
-        let (join, verify) = (watchdog.join_seconds, watchdog.verify_seconds);
-        let is_boot_of_command = boot == watchdog.armed_in;
-        watchdog.watch.take_if(|watch| watch.boot != boot);
-        let watch = watchdog.watch.get_or_insert(Watch {
-            boot,
-            sighting,
-            since: now,
-            last_joined: now,
-            first_joined: None,
-            is_verified: false,
-        });
-        if watch.sighting == Sighting::Joined {
-            watch.last_joined = now;
-        }
-        if watch.sighting != sighting {
-            (watch.sighting, watch.since) = (sighting, now);
-        }
-        let settle = (join / 6).min(MAX_SETTLE);
-        let settled = watch.since + settle;
-        let start = if is_boot_of_command {
-            watch.last_joined
-        } else {
-            booted_at
-        };
-        let due = match sighting {
-            Sighting::Absent => settled.max(start + join),
-            Sighting::Unknown => (watch.last_joined + settle).max(start + 2 * join),
-            Sighting::Joined if is_boot_of_command => return,
-            Sighting::Joined => {
-                watch.is_verified |= !is_pending;
-                let limit = *watch.first_joined.get_or_insert(now) + verify;
-                if watch.is_verified {
-                    if self.is_due(settled) {
-                        self.machine(name).watchdog = None;
-                    }
-                    return;
+        if watchdog.process.is_none() {
+            watchdog.boots.insert(machine.boot);
+            let subject = match watchdog.subject {
+                Subject::Image => rules::Subject::Image {
+                    boots: watchdog.boots.len(),
+                },
+                Subject::Configuration if machine.boot == watchdog.armed_in => {
+                    rules::Subject::ConfigurationBeforeReboot
                 }
-                settled.clamp(limit, limit + verify)
+                Subject::Configuration => rules::Subject::Configuration,
+            };
+            let process = rules::Watchdog::new(subject, watchdog.timeouts, now - machine.booted_at);
+            watchdog.process = Some((process, now));
+        }
+        let next_poll = watchdog.process.as_ref().unwrap().1;
+        if self.is_due(next_poll) {
+            self.poll_watchdog(name, self.observe(name));
+            // Only schedules the next tick.
+            self.is_due(now + POLL_SECONDS);
+        }
+    }
+
+    /// Stops the watchdog as systemd does at an orderly shutdown.
+    pub(crate) fn stop_watchdog(&mut self, name: &str) {
+        if self.is_watchdog_running(name) {
+            let observation = Observation {
+                is_stopping: true,
+                ..self.observe(name)
+            };
+            self.poll_watchdog(name, observation);
+        }
+    }
+
+    fn is_change_armed(&self, name: &str) -> bool {
+        let guard = self.machines[name].configuration.guard.as_ref();
+        guard.is_some_and(|guard| guard.marker == Marker::Armed)
+    }
+
+    fn observe(&self, name: &str) -> Observation {
+        let machine = &self.machines[name];
+        let watchdog = machine.watchdog.as_ref().unwrap();
+        let node = self.api_up_since.and_then(|_| self.node(name));
+        let (is_pending, obsolete) = match watchdog.subject {
+            Subject::Image => (
+                self.has_pending_verification(name),
+                machine.runs_passive.then_some(Reason::OtherSystem),
+            ),
+            Subject::Configuration => {
+                let owner = &machine.configuration.guard.as_ref().unwrap().owner;
+                let claim = node
+                    .as_ref()
+                    .and_then(|node| node.annotation(ANNOTATION_CLAIMED_BY));
+                let is_withdrawn = !self.is_change_armed(name);
+                (
+                    claim == Some(owner),
+                    is_withdrawn.then_some(Reason::Withdrawn),
+                )
             }
         };
-        if self.is_due(due) {
-            self.log(format!("the watchdog of {name} falls back"));
-            self.history.node(name).fallbacks += 1;
-            self.history.last_progress = now;
-            if subject == Subject::Configuration {
-                self.restore_configuration(name);
-                return self.reboot(name);
-            }
-            if sighting == Sighting::Joined {
-                self.check_fallback(name);
-            }
-            self.fall_back(name);
+        Observation {
+            node: match node {
+                None => NodeState::NoResponse,
+                Some(_) if !self.has_joined(name) => NodeState::NotJoined,
+                Some(_) if is_pending => NodeState::Pending,
+                Some(_) => NodeState::Released,
+            },
+            gateway: self.gateway(name),
+            obsolete,
+            fallback_owner: watchdog.fallback_owner,
+            // Nobody upgrades a machine of the model by hand.
+            is_upgrading: false,
+            is_stopping: false,
         }
+    }
+
+    fn poll_watchdog(&mut self, name: &str, observation: Observation) {
+        let now = self.now;
+        let uptime = now - self.machines[name].booted_at;
+        let Some((process, next_poll)) = &mut self.watchdog(name).process else {
+            return;
+        };
+        *next_poll = now + POLL_SECONDS;
+        for action in process.step(&observation, uptime) {
+            if self.perform(name, action).is_break() {
+                return;
+            }
+        }
+    }
+
+    fn perform(&mut self, name: &str, action: Action) -> ControlFlow<()> {
+        let boot = self.machines[name].boot;
+        let watchdog = self.watchdog(name);
+        match action {
+            Action::Record(verification) => watchdog.verification = Some(verification),
+            Action::Announce { .. } => {}
+            Action::SetPrecaution => {
+                watchdog
+                    .fallback_owner
+                    .get_or_insert(FallbackOwner::Watchdog);
+            }
+            Action::ClearPrecaution => watchdog.fallback_owner = None,
+            Action::ForgetBoot => {
+                watchdog.boots.remove(&boot);
+            }
+            Action::FallBack(_) => {
+                let subject = watchdog.subject;
+                self.undo(name, subject);
+                return ControlFlow::Break(());
+            }
+            Action::Retire(_) => {
+                // Nothing would clear the precaution later.
+                let has_precaution = watchdog.fallback_owner == Some(FallbackOwner::Watchdog);
+                let machine = self.machine(name);
+                machine.watchdog = None;
+                if has_precaution {
+                    machine.select_passive();
+                }
+                return ControlFlow::Break(());
+            }
+            Action::Exit => return ControlFlow::Break(()),
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn undo(&mut self, name: &str, subject: Subject) {
+        self.log(format!("the watchdog of {name} falls back"));
+        self.history.node(name).fallbacks += 1;
+        self.history.last_progress = self.now;
+        match subject {
+            Subject::Configuration => {
+                self.restore_configuration(name);
+                self.reboot(name);
+            }
+            Subject::Image => {
+                if self.has_joined(name) && self.gateway(name) != Some(Gateway::Lost) {
+                    self.check_fallback(name);
+                }
+                self.fall_back(name);
+            }
+        }
+    }
+
+    /// Unlike [`World::machine`], this requests no tick, because a poll changes nothing else.
+    fn watchdog(&mut self, name: &str) -> &mut Watchdog {
+        let machine = self.machines.get_mut(name).unwrap();
+        machine.watchdog.as_mut().unwrap()
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::machines::claimant;
 use crate::state::history::entries;
-use crate::state::machine::{Power, Sighting};
+use crate::state::machine::Power;
 use crate::store::Kind;
 use crate::world::World;
 
@@ -16,7 +16,7 @@ impl World {
             .node(name)
             .is_some_and(|node| claimant(&node).is_some());
         let is_on = self.machines[name].power == Power::On;
-        if is_on && self.sighting(name) == Sighting::Joined && !is_claimed {
+        if is_on && self.has_joined(name) && !is_claimed {
             self.violate("G12 restore-of-unclaimed-node", format!("{name} is joined"));
         }
         if !self.script.may_fail_a_node {

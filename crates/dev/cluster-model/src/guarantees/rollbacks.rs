@@ -64,6 +64,21 @@ impl World {
         self.end_announced_fallback(name);
     }
 
+    /// Records that an upgrade has written an image, about which nothing is known yet.
+    pub(crate) fn note_new_image(&mut self, name: &str) {
+        self.history.node(name).was_released = false;
+    }
+
+    /// Records that a node which runs its new image may keep it.
+    pub(crate) fn note_release(&mut self, name: &str) {
+        if self.is_watchdog_running(name)
+            && self.has_joined(name)
+            && !self.has_pending_verification(name)
+        {
+            self.history.node(name).was_released = true;
+        }
+    }
+
     /// Records that a node waits for no fallback, so that the cordon of a deleted upgrade may go.
     pub(crate) fn end_announced_fallback(&mut self, name: &str) {
         let was_announced = std::mem::take(&mut self.history.node(name).has_announced_fallback);

@@ -154,6 +154,8 @@ pub(crate) struct NodeRecord {
     pub(crate) uncordoned_by_hand_at: Option<Seconds>,
     /// Whether a status has given a time for its fallback, and nothing has ended that wait since.
     pub(crate) has_announced_fallback: bool,
+    /// Whether it has joined without `pending-verification` since an upgrade last wrote its image.
+    pub(crate) was_released: bool,
     /// The number of reboots that its watchdog has caused.
     pub(crate) fallbacks: u32,
     pub(crate) boots_of_passive: u32,

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use node_agent::at_boot::watchdog::rules::{self, FallbackOwner, Timeouts, Verification};
+
 use crate::time::Seconds;
 
 const HEARTBEAT_INTERVAL: Seconds = 10;
@@ -103,29 +105,32 @@ pub(crate) struct Watchdog {
     pub(crate) subject: Subject,
     /// The boot in which it was installed. That of an upgrade runs only in later ones.
     pub(crate) armed_in: u32,
-    pub(crate) join_seconds: Seconds,
-    pub(crate) verify_seconds: Seconds,
-    pub(crate) watch: Option<Watch>,
+    pub(crate) timeouts: Timeouts,
+    /// Its note of the boots that count against the change.
+    pub(crate) boots: BTreeSet<u32>,
+    /// Its note of the verification.
+    pub(crate) verification: Option<Verification>,
+    /// Who has set the boot variables that select the previous image, in the current boot.
+    pub(crate) fallback_owner: Option<FallbackOwner>,
+    /// The process that runs in the current boot, and the time of its next poll.
+    pub(crate) process: Option<(rules::Watchdog, Seconds)>,
 }
 
-/// What the watchdog has seen in one boot.
-#[derive(Clone, Debug)]
-pub(crate) struct Watch {
-    pub(crate) boot: u32,
-    pub(crate) sighting: Sighting,
-    /// When `sighting` last changed.
-    pub(crate) since: Seconds,
-    pub(crate) last_joined: Seconds,
-    pub(crate) first_joined: Option<Seconds>,
-    pub(crate) is_verified: bool,
-}
-
-/// What the watchdog learns when it reads its Node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sighting {
-    Joined,
-    Absent,
-    Unknown,
+impl Watchdog {
+    pub(crate) fn new(subject: Subject, armed_in: u32, timeouts: Timeouts) -> Self {
+        Self {
+            subject,
+            armed_in,
+            timeouts,
+            boots: match subject {
+                Subject::Image => BTreeSet::new(),
+                Subject::Configuration => BTreeSet::from([armed_in]),
+            },
+            verification: None,
+            fallback_owner: None,
+            process: None,
+        }
+    }
 }
 
 /// The note that the node agent leaves about its last upgrade.

@@ -228,6 +228,30 @@ mod watchdog {
         assert_eq!(ending.machines["cp3"].reboots, 1);
     }
 
+    #[test]
+    fn server_without_gateway_falls_back_as_announced() {
+        for shape in ["Single", "Servers"] {
+            let ending = play(&format!(
+                "WatchedUpgrade/{shape}/ControlPlane/ImageLosesGateway"
+            ));
+            assert_eq!(state(&ending, "cp1"), ("v1", 1, shape == "Servers"));
+            assert_eq!(reason(&ending), "NoNetwork");
+            let booted = ending.time_of(&["cp1 has booted v2"]).unwrap();
+            let fallback = ending.time_of(&["the watchdog of cp1 falls back"]).unwrap();
+            assert!((300..=310).contains(&(fallback - booted)));
+        }
+    }
+
+    // The status says so: only removing the hook keeps such an image.
+    #[test]
+    fn server_without_gateway_falls_back_without_annotation() {
+        let ending =
+            play("WatchedUpgrade/Single/ControlPlane/ImageLosesGateway/Failed+30:KeepImage");
+        assert_eq!(state(&ending, "cp1"), ("v1", 1, false));
+        let booted = ending.time_of(&["cp1 has booted v2"]).unwrap();
+        assert!(ending.time_of(&["the watchdog of cp1 falls back"]) >= Some(booted + 600));
+    }
+
     // No Job gets a Pod, so neither a rollback nor a new image can run before the fallback.
     #[test]
     fn only_server_without_controller_manager_falls_back() {

@@ -19,7 +19,7 @@
 //! The rules never learn whether an action has succeeded. They ask for it again in each step, until
 //! an action ends the process. `docs/decisions/watchdog.md` names the failure that each prevents.
 
-use kairos_host::boot_loader::grub::FallbackOwner;
+pub use kairos_host::boot_loader::grub::FallbackOwner;
 use strum::Display;
 
 pub use crate::host::notes::{Gateway, Verification};
