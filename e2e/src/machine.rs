@@ -35,7 +35,7 @@ use crate::{chart, objects, progress, wait};
 use page::Workstation;
 pub use versions::{
     BAD_DROP_IN, BAD_SETTING, BREAKS_APPLICATION, DOES_NOT_BOOT, DOES_NOT_JOIN, INSTALLED, LATEST,
-    NEXT, NODE, PERSISTENT_FILE, STARTS_NO_POD, image,
+    NEXT, NODE, NOT_PERSISTENT, PERSISTENT_FILE, STARTS_NO_POD, image,
 };
 
 /// Timeout for one upgrade. Without hardware virtualization, it takes 20 minutes on a busy machine,
@@ -439,12 +439,21 @@ fn store_images(store: &Store, system: &System) -> anyhow::Result<()> {
         None => "usr/bin/kubelet".to_owned(),
         Some(Release { name, .. }) => format!("usr/bin/{name}"),
     };
-    put(DOES_NOT_JOIN, &|layer| {
+    let exit_at_once = |layer: Image| {
         layer.file(
             &node_binary,
             0o755,
             b"#!/bin/sh\necho unknown flag\nexit 1\n",
         )
+    };
+    put(DOES_NOT_JOIN, &exit_at_once)?;
+    let path = "system/oem/00_rootfs.yaml";
+    let layout = system
+        .file(path)?
+        .replace("LABEL=COS_PERSISTENT:/usr/local", "")
+        .replace("RW_PATHS: \"", "RW_PATHS: \"/usr/local ");
+    put(NOT_PERSISTENT, &|layer| {
+        exit_at_once(layer)?.file(path, 0o644, layout.as_bytes())
     })?;
     Ok(())
 }

@@ -12,6 +12,8 @@ pub const NEXT: &str = "v3.7.0";
 pub const DOES_NOT_BOOT: &str = "v3.8.0";
 /// A version that boots, but its kubelet, k0s or k3s exits at once.
 pub const DOES_NOT_JOIN: &str = "v3.9.0";
+/// Like [`DOES_NOT_JOIN`], and it has a file system in memory instead of the persistent partition.
+pub const NOT_PERSISTENT: &str = "v3.6.2";
 /// Another version that boots.
 pub const LATEST: &str = "v3.10.0";
 /// A version that joins the cluster, but on which no Pod starts.

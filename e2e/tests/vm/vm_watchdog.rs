@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use api_types::nodeop::{NodePhase, NodeStatus};
-use e2e::machine::{DOES_NOT_JOIN, Fixture, INSTALLED, NEXT, NODE, STARTS_NO_POD, Upgrade};
+use e2e::machine::{
+    DOES_NOT_JOIN, Fixture, INSTALLED, NEXT, NODE, NOT_PERSISTENT, STARTS_NO_POD, Upgrade,
+};
 use e2e::wait;
 
 /// Time within which the rollback watchdog removes itself after the machine has joined.
@@ -18,13 +20,17 @@ const REPORT_TIMEOUT: Duration = Duration::from_mins(10);
 #[tokio::test(flavor = "multi_thread")]
 async fn falls_back_unless_node_joins() {
     let mut fixture = Fixture::start("watchdog").await.unwrap();
-    let bad = Upgrade {
-        version: DOES_NOT_JOIN,
-        fallback_after: Some(300),
-        ..Upgrade::default()
-    };
-    let not_joined = fixture.upgrade(&bad).await.unwrap();
-    let after_return = fixture.booted().await.unwrap();
+    let mut failures = Vec::new();
+    // Only a watchdog without the persistent partition keeps the log in /oem.
+    for (version, log) in [(NOT_PERSISTENT, "/oem/"), (DOES_NOT_JOIN, "/usr/local/")] {
+        let bad = Upgrade {
+            version,
+            fallback_after: Some(300),
+            ..Upgrade::default()
+        };
+        let entry = fixture.upgrade(&bad).await.unwrap();
+        failures.push((entry, log, fixture.booted().await.unwrap()));
+    }
 
     let good = Upgrade {
         version: NEXT,
@@ -43,12 +49,15 @@ async fn falls_back_unless_node_joins() {
     }
     println!("{}", fixture.times);
 
-    has_failed(
-        &fixture,
-        &not_joined,
-        &["is back on", "did not join the cluster"],
-    );
-    assert_eq!(after_return, "v3.6.0 COS_PASSIVE");
+    for (entry, log, after_return) in failures {
+        let log = format!("Its log is in {log}");
+        has_failed(
+            &fixture,
+            &entry,
+            &["is back on", "did not join the cluster", &log],
+        );
+        assert_eq!(after_return, "v3.6.0 COS_PASSIVE");
+    }
     assert_eq!(
         good.report,
         Some(format!("Upgraded {}", fixture.reported(NEXT)))
@@ -133,8 +142,8 @@ fn has_failed(fixture: &Fixture, entry: &NodeStatus, expected: &[&str]) {
     }
 }
 
-/// Waits until the rollback watchdog has removed itself, and returns any leftovers that would
-/// affect GRUB.
+/// Waits until the rollback watchdog has removed itself, and returns any leftovers: variables
+/// that would affect GRUB, a writable state partition, and notes in `/oem`.
 async fn watchdog_leftovers(fixture: &mut Fixture) -> String {
     let machine = &fixture.machine;
     let is_gone = wait::within(DISARM_TIMEOUT, async || {
@@ -145,6 +154,10 @@ async fn watchdog_leftovers(fixture: &mut Fixture) -> String {
     assert!(is_gone, "the watchdog has not removed itself");
     fixture.times.end("until the watchdog has removed itself");
     let notes = "/run/initramfs/cos-state/boot_assessment";
-    let script = format!("grub2-editenv {notes} list | grep =yes || true");
+    let script = format!(
+        "grub2-editenv {notes} list | grep =yes || true
+        grep 'cos-state.* rw[, ]' /proc/1/mountinfo || true
+        ls -A /oem | grep watchdog || true"
+    );
     fixture.machine.run(&script).await.unwrap()
 }
