@@ -102,6 +102,7 @@ impl World {
             let subject = match watchdog.subject {
                 Subject::Image => rules::Subject::Image {
                     boots: watchdog.boots.len(),
+                    verification: watchdog.verification,
                 },
                 Subject::Configuration if machine.boot == watchdog.armed_in => {
                     rules::Subject::ConfigurationBeforeReboot

@@ -451,6 +451,30 @@ mod verification {
         assert_eq!(machine.boot().0, System::Previous);
     }
 
+    /// The next upgrade claims the node, its drain is blocked, and the node reboots.
+    #[test]
+    fn verification_outlasts_reboot() {
+        for end in [SHUTDOWN, "[ $now -lt 180 ] || kill -9 0\n"] {
+            let machine = upgraded("0 joined, 150 unverified");
+            machine.write("event", end);
+            machine.boot();
+            machine.write("event", "");
+            machine.write("api", "0 unverified\n");
+            let (_, output) = machine.boot();
+            leaves_alone(&machine, &output);
+        }
+    }
+
+    #[test]
+    fn verified_node_still_has_to_join_after_reboot() {
+        let machine = upgraded("0 joined");
+        machine.write("event", SHUTDOWN);
+        machine.boot();
+        machine.write("api", "0 absent\n");
+        let boots = [(); 3].map(|()| machine.boot().0);
+        assert_eq!(boots, [System::New, System::New, System::Previous]);
+    }
+
     // Each outage gives the operator more time, but not for ever.
     #[test]
     fn restart_loop_of_api_server_falls_back() {

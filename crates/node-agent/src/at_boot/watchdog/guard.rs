@@ -86,10 +86,13 @@ impl<'a> Guard<'a> {
                 Subject::ConfigurationBeforeReboot
             }
             Change::Configuration { .. } => Subject::Configuration,
-            // The status would take a boot of the previous image for one of the new image.
-            Change::Image { .. } if self.obsolete().is_some() => Subject::Image { boots: 0 },
             Change::Image { .. } => Subject::Image {
-                boots: self.count_boot(),
+                // The status would take a boot of the previous image for one of the new image.
+                boots: match self.obsolete() {
+                    Some(_) => 0,
+                    None => self.count_boot(),
+                },
+                verification: self.notes.verification(),
             },
         }
     }

@@ -58,6 +58,8 @@ pub enum Subject {
     Image {
         /// The boots that count against the image, including this one.
         boots: usize,
+        /// What an earlier boot has recorded.
+        verification: Option<Verification>,
     },
     /// A NodeOp's change, in the boot in which its command runs.
     ConfigurationBeforeReboot,
@@ -230,7 +232,7 @@ impl Watchdog {
             return actions;
         }
         // Kairos clears the variables once it has booted, so each step sets them.
-        if matches!(self.subject, Subject::Image { boots } if boots >= MAX_BOOTS)
+        if matches!(self.subject, Subject::Image { boots, .. } if boots >= MAX_BOOTS)
             && !seen.is_upgrading
         {
             actions.push(Action::SetPrecaution);
@@ -247,9 +249,16 @@ impl Watchdog {
 
     /// Returns the state that an observation counts as.
     fn interpret(&self, seen: &Observation) -> NodeState {
+        let was_verified = matches!(
+            self.subject,
+            Subject::Image {
+                verification: Some(Verification::Done),
+                ..
+            }
+        );
         let node = match seen.node {
             // A later annotation belongs to the next upgrade.
-            NodeState::Pending if self.is_verified => NodeState::Released,
+            NodeState::Pending if self.is_verified || was_verified => NodeState::Released,
             node => node,
         };
         match (node, seen.gateway) {
