@@ -26,9 +26,6 @@ pub(crate) fn node() -> Machine {
 pub(crate) fn changed(api: &str) -> Machine {
     let machine = node();
     assert_eq!(machine.step("arm", OWNER), Ok(()));
-    if machine.path("script").exists() {
-        machine.arm_script_for_configuration();
-    }
     machine.write(SETTING, "typo");
     machine.write(ADDED, "added");
     machine.write("api", &format!("{}\n", api.replace(", ", "\n")));
@@ -182,7 +179,8 @@ fn power_cut_at_each_write_ends_restored() {
         assert!(!has_change(&machine), "{cut}");
         assert_has_ended(&machine);
         if !was_cut {
-            println!("CUTS {}", cut - 1);
+            // Fewer cuts would mean that a write bypasses the fakes.
+            assert_eq!(cut - 1, 21);
             break;
         }
     }

@@ -36,7 +36,6 @@ mod hangs {
     #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
     fn only_own_file_systems_are_synced() {
         let machine = changed("0 absent");
-        machine.break_command("sync", "[ $# != 0 ] || exec /bin/sleep 60");
         machine.boot();
         assert!(machine.rebooted_at().is_some() && !has_change(&machine));
         let own = ["oem", "usr/local"].map(|path| machine.path(path));
@@ -231,26 +230,21 @@ mod persistent_partition {
 mod gateway {
     use super::*;
 
-    /// What `ip route` prints for two gateways. `/proc/net/route` is the same as for one.
-    const MULTIPATH: &str = "printf 'default \\n\\tnexthop via 10.0.0.1 dev eth0 weight 1 \\n\
-        \\tnexthop via 10.0.0.2 dev eth0 weight 1 \\n'; exit";
-
+    /// The machine has no `ip`, and a multipath route or a nexthop object looks like any other route
+    /// in `/proc/net/route`. `cluster.rs` tests that with the lines of a real kernel.
     #[test]
-    fn multipath_route_needs_its_gateway() {
+    fn one_answering_gateway_is_enough() {
+        let second = "eth0\t00000000\t0200000A\t0003\t0\t0\t0\t00000000\t0\t0\t0\n";
         let machine = upgraded("0 joined");
-        machine.break_command("ip", MULTIPATH);
-        machine.arm(LIMIT);
-        machine.write("proc/net/arp", "");
-        let (_, output) = machine.boot();
-        assert_has_fallen_back(&machine, &output);
-    }
-
-    #[test]
-    fn second_gateway_is_no_loss() {
-        let machine = upgraded("0 joined");
-        machine.break_command("ip", MULTIPATH);
+        let routes = machine.read("proc/net/route");
+        machine.write("proc/net/route", &format!("{second}{routes}"));
         let (_, output) = machine.boot();
         leaves_alone(&machine, &output);
+
+        let machine = upgraded("0 joined");
+        machine.write("proc/net/route", second);
+        let (_, output) = machine.boot();
+        assert_has_fallen_back(&machine, &output);
     }
 
     /// Otherwise, a step would take the missing report for a watchdog that does not run.

@@ -6,7 +6,7 @@ use std::cell::Cell;
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 use std::{env, fs, io};
 
@@ -21,7 +21,6 @@ use node_agent::host::plan::{Change, Plan, Probe};
 use node_agent::steps::container::{Container, FileSystemSize, Kernel};
 use serde_json::Value;
 
-const SCRIPT: &str = include_str!("../data/watchdog.sh");
 const AGENT: &str = env!("CARGO_BIN_EXE_node-agent");
 const UNIT: &str = "run/systemd/system/rollback-watchdog.service";
 pub(crate) const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
@@ -36,7 +35,7 @@ const FAKE: &str = r#"#!/bin/sh
 read -r now _ < "$HOST_DIR/proc/uptime"
 now=${now%.*}
 case ${0##*/} in
-mount | grub2-editenv | rm | rsync | sync | journalctl | systemctl)
+mount | grub2-editenv | rsync | sync | journalctl | systemctl)
     if [ -e "$HOST_DIR/cut" ]; then
         read -r left < "$HOST_DIR/cut"
         left=$((left - 1))
@@ -46,13 +45,7 @@ mount | grub2-editenv | rm | rsync | sync | journalctl | systemctl)
     ;;
 esac
 "#;
-const FAKES: [(&str, &str); 11] = [
-    (
-        "chroot",
-        r#"shift
-[ "$1" != cat ] || set -- cat "$HOST_DIR$2"
-exec "$@""#,
-    ),
+const FAKES: [(&str, &str); 8] = [
     // Responds with the entry of /world/api for the current uptime.
     (
         "curl",
@@ -62,7 +55,7 @@ exec "$@""#,
     esac
     option=$url
 done
-[ "$url" != http://10.0.0.1/ ] || exit 7
+case $url in http://10.0.0.*) exit 7 ;; esac
 echo "$url" >> "$HOST_DIR/urls"
 while read -r from state; do
     [ "$now" -lt "$from" ] || is=$state
@@ -96,7 +89,6 @@ cat << NODE
 }
 NODE"#,
     ),
-    ("ip", "echo 'default via 10.0.0.1 dev eth0 proto dhcp'"),
     (
         "mount",
         r#"case $2 in
@@ -107,7 +99,7 @@ echo "/dev/vda3 $3 ext4 $mode,relatime 0 0" > "$HOST_DIR/proc/mounts""#,
     ),
     (
         "grub2-editenv",
-        r#"file=$HOST_DIR${1#"$HOST_DIR"}
+        r#"file=$1
 shift 2
 case $file in
 *cos-state*) grep -q ' rw,' "$HOST_DIR/proc/mounts" || exit 1 ;;
@@ -117,9 +109,8 @@ for pair; do
     mv "$file.new" "$file"
 done"#,
     ),
-    ("rm", r#"exec /bin/rm "$@""#),
     ("rsync", r#"exec /usr/bin/rsync "$@""#),
-    ("sync", r#"echo "${1:-everything}" >> "$HOST_DIR/synced""#),
+    ("sync", r#"echo "$1" >> "$HOST_DIR/synced""#),
     ("journalctl", "echo 'failed to run Kubelet: no such flag'"),
     (
         "systemctl",
@@ -137,16 +128,13 @@ if [ -e "$HOST_DIR/clears" ]; then
         > "$HOST_DIR/run/initramfs/cos-state/boot_assessment"
 fi
 [ "$now" -lt 30000 ] || { echo "it never ends" > "$HOST_DIR/endless"; kill -9 0; }
-[ ! -e "$HOST_DIR/event" ] || . "$HOST_DIR/event"
-[ ! -e "$HOST_DIR/script" ] || [ ! -e "$HOST_DIR/terminated" ] || kill -TERM $PPID"#,
+[ ! -e "$HOST_DIR/event" ] || . "$HOST_DIR/event""#,
     ),
 ];
 
-/// Real commands that are safe to use because they only read and write text.
-const REAL: [&str; 14] = [
-    "base64", "cat", "cksum", "cut", "dd", "grep", "head", "mkdir", "mv", "sed", "sh", "tail",
-    "tr", "wc",
-];
+/// Real commands for the fakes, which are safe because they only read and write text. The watchdog
+/// itself needs only `sh`, for its trial.
+const REAL: [&str; 4] = ["cat", "grep", "mv", "sh"];
 
 /// The value of `certificate-authority-data` decodes to `secret`.
 const KUBECONFIG: &str = "clusters:
@@ -179,7 +167,7 @@ pub(crate) enum System {
 pub(crate) struct Machine {
     directory: tempfile::TempDir,
     /// Whether the watchdog may print errors.
-    pub(crate) is_faulty: Cell<bool>,
+    is_faulty: Cell<bool>,
 }
 
 impl Machine {
@@ -201,9 +189,6 @@ impl Machine {
         machine.write("proc/sys/kernel/random/boot_id", "b\n");
         machine.write("proc/net/arp", ARP);
         machine.write("proc/net/route", ROUTES);
-        if env::var_os("WITH_SCRIPT").is_some() {
-            machine.write("script", "");
-        }
         // Copying the real binary for each machine would take too long.
         for path in [AGENT_PATH, MOUNTED_AGENT_PATH] {
             machine.write(
@@ -259,24 +244,8 @@ impl Machine {
         };
         self.write(&plan.change.binary()[1..], "");
         fs::create_dir_all(self.path("usr/local/.kairos/rollback-watchdog")).unwrap();
-        let mut hook = plan.to_hook();
-        if self.path("script").exists() {
-            let facts = self.run_script(&["check", "node-1"]);
-            hook = format!("watchdog.sh watch {seconds} {seconds} {facts}");
-        }
         for config in [CONFIG, SECOND_CONFIG] {
-            self.write(config, &hook);
-        }
-    }
-
-    /// Does for the script what the step `arm` did.
-    pub(crate) fn arm_script_for_configuration(&self) {
-        let trial = self.run_script(&["check", "node-1"]);
-        let facts: Vec<&str> = trial.split(' ').take(4).collect();
-        let arguments = format!("1800 1800 {} configuration {OWNER}", facts.join(" "));
-        for config in [CONFIG, SECOND_CONFIG] {
-            let hook = format!("watchdog.sh watch {arguments}\nwatchdog.sh boot {arguments}\n");
-            self.write(config, &hook);
+            self.write(config, &plan.to_hook());
         }
     }
 
@@ -353,13 +322,8 @@ impl Machine {
             "proc/cmdline",
             &format!("cos-img/filename=/cOS/{system}.img\n"),
         );
-        if self.path("script").exists() {
-            self.run_from_hook("boot");
-        }
         for hook in [CONFIG, SECOND_CONFIG] {
-            if !self.path("script").exists() {
-                self.run_hook(hook);
-            }
+            self.run_hook(hook);
             // A power cut also ends the boot before the watchdog's unit starts.
             if self.read("cut").trim() == "0" {
                 return String::new();
@@ -387,9 +351,6 @@ impl Machine {
 
     /// Starts the watchdog's unit in the current boot, and returns its output.
     pub(crate) fn watch(&self) -> String {
-        if self.path("script").exists() {
-            return self.run_from_hook("watch");
-        }
         let unit = self.read(UNIT);
         let binary = unit
             .lines()
@@ -422,18 +383,6 @@ impl Machine {
         output
     }
 
-    fn run_from_hook(&self, command: &str) -> String {
-        let config = self.read(CONFIG) + &self.read(SECOND_CONFIG);
-        let line = config
-            .lines()
-            .find_map(|line| line.split_once(&format!("watchdog.sh {command} ")));
-        let Some((_, arguments)) = line else {
-            return String::new();
-        };
-        let arguments: Vec<&str> = [command].into_iter().chain(arguments.split(' ')).collect();
-        self.run_script(&arguments)
-    }
-
     /// Runs a step of `node-agent configuration`. Returns its termination message if it fails.
     pub(crate) fn step(&self, step: &str, owner: &str) -> Result<(), String> {
         let line = format!("node-agent configuration {step} --owner={owner} --seconds=1800");
@@ -454,30 +403,6 @@ impl Machine {
         node_agent::steps::configuration::run(&args, &container)
             .map(drop)
             .map_err(|failure| failure.result.to_string())
-    }
-
-    fn run_script(&self, arguments: &[&str]) -> String {
-        let output = Command::new("/usr/bin/timeout")
-            .args([
-                "--foreground",
-                "-sKILL",
-                "40",
-                "/bin/dash",
-                "-c",
-                SCRIPT,
-                "watchdog",
-            ])
-            .args(arguments)
-            .stdout(fs::File::create(self.path("console")).unwrap())
-            .stderr(Stdio::null())
-            .env("PATH", self.path("bin"))
-            .env("HOST_DIR", self.directory.path())
-            // A simulated power failure kills this process group.
-            .process_group(0)
-            .output()
-            .unwrap();
-        drop(output);
-        self.read("console")
     }
 
     /// Runs the node agent's preflight for the image that the machine was upgraded to.

@@ -3,7 +3,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
-mod comparison;
 mod configuration;
 mod faults;
 mod machine;
@@ -221,14 +220,24 @@ fn third_boot_without_join_falls_back() {
     leaves_alone(&machine, &output);
 }
 
-/// Simulates a power failure at each command that the watchdog calls, then lets the machine boot
-/// normally.
+/// Simulates a power failure at each command that the watchdog calls and after each of its writes,
+/// in the first or the second boot. Then lets the machine boot normally.
 #[test]
 #[ignore = "a long simulation, which `cargo xtask test model` runs"]
 fn power_cut_ends_in_stable_system() {
-    for api in ["0 joined", "0 absent"] {
+    for (api, crashes, cuts) in [
+        ("0 joined", 0, 4),
+        ("0 absent", 0, 10),
+        ("0 joined", 1, 14),
+        ("0 absent", 1, 18),
+    ] {
         for cut in 1.. {
             let machine = Machine::upgraded(300, api);
+            machine.write("event", "kill -9 0\n");
+            for _ in 0..crashes {
+                machine.boot();
+            }
+            machine.write("event", "");
             machine.write("cut", &format!("{cut}\n"));
             machine.boot();
             let was_cut = machine.read("cut").trim() == "0";
@@ -241,7 +250,8 @@ fn power_cut_ends_in_stable_system() {
             );
             assert_eq!(machine.read(CONFIG), "", "{api}, {cut}");
             if !was_cut {
-                println!("CUTS {api} {}", cut - 1);
+                // Fewer cuts would mean that a write bypasses the fakes.
+                assert_eq!(cut - 1, cuts, "{api}");
                 break;
             }
         }
