@@ -37,6 +37,10 @@ pub const MARKER_DIRECTORY: &str = "/usr/local/.kairos/configuration/marker";
 /// It fails the command's Job immediately.
 pub const OTHER_BOOT: u8 = 75;
 
+/// Time that the operator gets on top of the timeout of the verification, to start it and to record
+/// its result on the Node.
+const VERIFY_MARGIN_SECONDS: u32 = 120;
+
 /// The result of the step `reboot`, if the host has not rebooted as requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
 pub enum RebootCode {
@@ -182,6 +186,21 @@ impl UpgradeOptions {
                 .map(|path| format!("--exclude-path={path}")),
         );
         command
+    }
+
+    /// Returns the options in a [command](Self::command), or `None` for any other command.
+    pub fn from_command(command: &[String]) -> Option<Self> {
+        command
+            .iter()
+            .find_map(|argument| argument.strip_prefix("--options=")?.parse().ok())
+    }
+
+    /// Returns the seconds for which the watchdog waits for the verification, or `None` if these
+    /// options ask for no watchdog. A low `fallbackAfterSeconds` must not cut a verification short
+    /// that is still within its own timeout.
+    pub fn watchdog_seconds(&self, verify_timeout_seconds: u32) -> Option<u32> {
+        let verification = verify_timeout_seconds.saturating_add(VERIFY_MARGIN_SECONDS);
+        Some(self.fallback_after_seconds?.max(verification))
     }
 }
 

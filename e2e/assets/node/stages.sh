@@ -39,9 +39,9 @@ start_watchdog() {
     # succeed, so that a slow machine makes nothing good fall back.
     plan=/run/rollback-watchdog/plan.json
     if [ -e /run/starts-no-pod ]; then
-        sed -i 's/"verifySeconds":[0-9]*/"verifySeconds":4/' "$plan"
+        sed -i 's/"verify":[0-9]*/"verify":4/' "$plan"
     elif grep -qs no-such-flag /etc/systemd/kubelet.flags; then
-        sed -i 's/"joinSeconds":[0-9]*/"joinSeconds":4/' "$plan"
+        sed -i 's/"join":[0-9]*/"join":4/' "$plan"
     fi
     sh -c "exec $(sed -n 's/^ExecStart=//p' "$unit")" >> /var/log/watchdog.log 2>&1 < /dev/null &
     watchdog=$!

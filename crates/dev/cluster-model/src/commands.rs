@@ -232,15 +232,15 @@ impl World {
     ) -> Exit {
         if !writes_recovery(options) {
             self.check_image_write(operation, node, &image.image);
-            let verify_timeout: Seconds = variable(pod, ENV_VERIFY_TIMEOUT_SECONDS)
+            let verify_timeout: u32 = variable(pod, ENV_VERIFY_TIMEOUT_SECONDS)
                 .map_or(0, |seconds| seconds.parse().unwrap());
             let before = self.machines[node].passive.clone();
             install(self.machine(node), pod, image, text(&options["requestId"]));
             self.check_previous_image_is_kept(node, &before);
             self.note_new_image(node);
-            let timeouts = options["fallbackAfterSeconds"]
-                .as_u64()
-                .map(|join| Timeouts {
+            let timeouts = serde_json::from_value(options["fallbackAfterSeconds"].clone())
+                .ok()
+                .map(|join: u32| Timeouts {
                     join,
                     verify: join.max(verify_timeout + 120),
                 });

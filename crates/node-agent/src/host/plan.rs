@@ -32,14 +32,11 @@ pub(crate) const BINARY_FOR_CONFIGURATION: &str = "/usr/local/.kairos/node-agent
 
 /// Everything that an operation tells its watchdog.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub struct Plan {
     /// What to undo.
     pub change: Change,
-    /// The time from the boot until the node has to have joined its cluster.
-    pub join_seconds: u32,
-    /// The time from then until the change has to be verified.
-    pub verify_seconds: u32,
+    /// When to undo it.
+    pub timeouts: Timeouts,
     /// The result of the trial.
     pub probe: Probe,
 }
@@ -60,6 +57,15 @@ pub enum Change {
         /// That NodeOp as its claim names it: `NAMESPACE/NAME@UID`.
         owner: String,
     },
+}
+
+/// How long the watchdog waits, in seconds.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Timeouts {
+    /// From the boot until the node has joined its cluster.
+    pub join: u32,
+    /// From then until the operator has verified the node.
+    pub verify: u32,
 }
 
 /// How the watchdog finds out whether its node is in the cluster. Its trial prints this as JSON.

@@ -24,8 +24,8 @@ use crate::host::files::{OEM, write_atomically, write_executable};
 use crate::host::hooks;
 use crate::host::notes::{Note, Notes};
 use crate::host::plan::{
-    BINARY_FOR_CONFIGURATION, Change, HOOK, Plan, Probe, RUNNING_PLAN, RUNTIME_DIRECTORY, UNIT,
-    UNIT_DIRECTORY,
+    BINARY_FOR_CONFIGURATION, Change, HOOK, Plan, Probe, RUNNING_PLAN, RUNTIME_DIRECTORY, Timeouts,
+    UNIT, UNIT_DIRECTORY,
 };
 use crate::steps::Failure;
 use crate::steps::container::Container;
@@ -239,8 +239,10 @@ fn start(
         change: Change::Configuration {
             owner: args.owner.clone(),
         },
-        join_seconds: args.seconds,
-        verify_seconds: args.seconds,
+        timeouts: Timeouts {
+            join: args.seconds,
+            verify: args.seconds,
+        },
         probe: serde_json::from_str(&notes.read(Note::Probe))
             .context("failed to read the result of the trial")?,
     };

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use node_agent::host::plan::{Change, Plan};
+use node_agent::host::plan::{Change, Plan, Timeouts};
 use serde_json::{Value, json};
 
 use crate::test_node::{STATE, TestNode, read};
@@ -53,8 +53,10 @@ fn arm_with_gateway(node: &TestNode) {
             active: "17".to_owned(),
             passive: "04".to_owned(),
         },
-        join_seconds: 1800,
-        verify_seconds: 1800,
+        timeouts: Timeouts {
+            join: 1800,
+            verify: 1800,
+        },
         probe: serde_json::from_str(FACTS).unwrap(),
     };
     node.write(&format!("host/{CONFIG}"), &plan.to_hook());
@@ -90,7 +92,7 @@ fn upgrade_installs_watchdog_cloud_config() {
     };
     let expected = json!({
         "change": {"image": {"active": id("active"), "passive": id("passive")}},
-        "joinSeconds": 1800, "verifySeconds": 1800, "probe": FACTS.parse::<Value>().unwrap(),
+        "timeouts": {"join": 1800, "verify": 1800}, "probe": FACTS.parse::<Value>().unwrap(),
     });
     assert_eq!(plan(&node), expected);
     let remounts =
@@ -111,8 +113,10 @@ fn watchdog_outlasts_timeout_of_verification() {
     node.variables = vec![("VERIFY_TIMEOUT_SECONDS", "3600".to_owned())];
     let outcome = node.run(&UPGRADE);
     assert_eq!(outcome.termination, "WatchdogArmed 3720s");
-    let plan = plan(&node);
-    assert_eq!([&plan["joinSeconds"], &plan["verifySeconds"]], [1800, 3720]);
+    assert_eq!(
+        plan(&node)["timeouts"],
+        json!({"join": 1800, "verify": 3720})
+    );
 }
 
 /// The status recommends the previous image unless the report has this code.

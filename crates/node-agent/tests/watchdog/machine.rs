@@ -17,7 +17,7 @@ use clap::Parser as _;
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use node_agent::at_boot::watchdog::{self, Environment, Wakeup};
-use node_agent::host::plan::{Change, Plan, Probe};
+use node_agent::host::plan::{Change, Plan, Probe, Timeouts};
 use node_agent::steps::container::{Container, FileSystemSize, Kernel};
 use serde_json::Value;
 
@@ -238,8 +238,10 @@ impl Machine {
         });
         let plan = Plan {
             change: Change::Image { active, passive },
-            join_seconds: seconds,
-            verify_seconds: seconds,
+            timeouts: Timeouts {
+                join: seconds,
+                verify: seconds,
+            },
             probe: self.trial().unwrap(),
         };
         self.write(&plan.change.binary()[1..], "");

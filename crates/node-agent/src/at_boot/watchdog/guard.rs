@@ -73,10 +73,7 @@ impl<'a> Guard<'a> {
     }
 
     pub(super) fn timeouts(&self) -> Timeouts {
-        Timeouts {
-            join: self.plan.join_seconds.into(),
-            verify: self.plan.verify_seconds.into(),
-        }
+        self.plan.timeouts
     }
 
     /// Returns what the watchdog guards in this boot, and counts the boot against an image.

@@ -23,6 +23,7 @@ pub use kairos_host::boot_loader::grub::FallbackOwner;
 use strum::Display;
 
 pub use crate::host::notes::{Gateway, Verification};
+pub use crate::host::plan::Timeouts;
 
 /// Seconds since the boot. The wall clock may jump, so the watchdog never reads it.
 pub type Uptime = u64;
@@ -34,22 +35,6 @@ pub const MAX_BOOTS: usize = 2;
 const MAX_GRACE_SECONDS: u64 = 300;
 /// Minimum time between two announcements on the console.
 const ANNOUNCEMENT_SECONDS: u64 = 60;
-
-/// How long the watchdog waits, in seconds.
-#[derive(Clone, Copy, Debug)]
-pub struct Timeouts {
-    /// From the boot until the node has joined its cluster.
-    pub join: u64,
-    /// From then until the operator has verified the node.
-    pub verify: u64,
-}
-
-impl Timeouts {
-    /// Returns how long a state has to last before the watchdog acts on it.
-    pub fn grace(self) -> u64 {
-        (self.join / 6).min(MAX_GRACE_SECONDS)
-    }
-}
 
 /// What the watchdog guards in this boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -243,6 +228,11 @@ impl Watchdog {
         actions
     }
 
+    /// Returns how long a state has to last before the watchdog acts on it.
+    fn grace(&self) -> u64 {
+        (u64::from(self.timeouts.join) / 6).min(MAX_GRACE_SECONDS)
+    }
+
     fn guards_image(&self) -> bool {
         matches!(self.subject, Subject::Image { .. })
     }
@@ -299,8 +289,9 @@ impl Watchdog {
 
     /// Returns `None` if the node may stay in this state for as long as it likes.
     fn deadline(&self, node: NodeState) -> Option<Deadline> {
-        let Timeouts { join, verify } = self.timeouts;
-        let grace = self.timeouts.grace();
+        let join = u64::from(self.timeouts.join);
+        let verify = u64::from(self.timeouts.verify);
+        let grace = self.grace();
         // A slow command or a blocked drain may delay the reboot for hours.
         let is_before_reboot = self.subject == Subject::ConfigurationBeforeReboot;
         let start = if is_before_reboot {
@@ -334,9 +325,7 @@ impl Watchdog {
     }
 
     fn announce(&mut self, problem: Problem, seconds_left: u64, now: Uptime) -> Option<Action> {
-        if seconds_left > 2 * self.timeouts.grace()
-            || now < self.last_announcement + ANNOUNCEMENT_SECONDS
-        {
+        if seconds_left > 2 * self.grace() || now < self.last_announcement + ANNOUNCEMENT_SECONDS {
             return None;
         }
         self.last_announcement = now;
@@ -353,7 +342,7 @@ impl Watchdog {
         }
         seen.is_upgrading
             || seen.fallback_owner == Some(FallbackOwner::Rollback)
-                && now < *self.first_delay.get_or_insert(now) + self.timeouts.grace()
+                && now < *self.first_delay.get_or_insert(now) + self.grace()
     }
 }
 

@@ -155,11 +155,11 @@ fn record_components(target: &Target<'_>, role: NodeRole) -> anyhow::Result<()> 
 
 /// Arms the watchdog if the upgrade asks for it, and returns the report about that.
 fn arm_watchdog(target: &Target<'_>) -> anyhow::Result<StepResult> {
-    let Some(seconds) = target.options.fallback_after_seconds else {
+    let Some(timeouts) = watchdog::timeouts(target) else {
         return report_without_watchdog(target);
     };
-    Ok(match watchdog::arm(target, seconds)? {
-        None => watchdog_armed(watchdog::verify_seconds(target, seconds)),
+    Ok(match watchdog::arm(target, timeouts)? {
+        None => watchdog_armed(timeouts.verify),
         Some(blocker) => report_blocker(blocker),
     })
 }

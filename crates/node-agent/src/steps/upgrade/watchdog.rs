@@ -11,13 +11,9 @@ use kairos_host::boot_loader::{BootLoader as _, Slot};
 use super::target::Target;
 use crate::host::files::{OEM, write_executable};
 use crate::host::notes::{Note, Notes};
-use crate::host::plan::{BINARY_FOR_IMAGE, Change, HOOK, Plan};
+use crate::host::plan::{BINARY_FOR_IMAGE, Change, HOOK, Plan, Timeouts};
 use crate::host::{commands, hooks};
 use crate::steps::watchdog::{Trial, TrialError};
-
-/// Time that the operator gets on top of the timeout of the verification, to start it and to record
-/// its result on the Node.
-const VERIFY_MARGIN_SECONDS: u32 = 120;
 
 /// Returns why the watchdog cannot be armed, as far as an unprivileged container can tell.
 pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBlocker>> {
@@ -66,15 +62,17 @@ pub(super) fn describe(blocker: WatchdogBlocker) -> String {
     )
 }
 
-/// Returns how long the watchdog waits for the verification. A low `fallbackAfterSeconds` must not
-/// cut a verification short that is still within its own timeout.
-pub(super) fn verify_seconds(target: &Target<'_>, fallback_after_seconds: u32) -> u32 {
+/// Returns the timeouts of the watchdog, or `None` if the upgrade asks for none.
+pub(super) fn timeouts(target: &Target<'_>) -> Option<Timeouts> {
     let verification = target
         .commands
         .variable(ENV_VERIFY_TIMEOUT_SECONDS)
-        .and_then(|seconds| seconds.parse::<u32>().ok())
+        .and_then(|seconds| seconds.parse().ok())
         .unwrap_or_default();
-    fallback_after_seconds.max(verification.saturating_add(VERIFY_MARGIN_SECONDS))
+    Some(Timeouts {
+        join: target.options.fallback_after_seconds?,
+        verify: target.options.watchdog_seconds(verification)?,
+    })
 }
 
 /// Returns the KiB that arming writes to the state partition.
@@ -89,7 +87,7 @@ pub(super) fn space_needed(target: &Target<'_>) -> u64 {
 /// Installs the watchdog, after kairos-agent has ended. Returns the blocker if it cannot be armed.
 pub(super) fn arm(
     target: &Target<'_>,
-    fallback_after_seconds: u32,
+    timeouts: Timeouts,
 ) -> anyhow::Result<Option<WatchdogBlocker>> {
     if let Some(blocker) = blocker(target)? {
         return Ok(Some(blocker));
@@ -122,8 +120,7 @@ pub(super) fn arm(
     };
     let plan = Plan {
         change,
-        join_seconds: fallback_after_seconds,
-        verify_seconds: verify_seconds(target, fallback_after_seconds),
+        timeouts,
         probe,
     };
     target.container.sync(host);
