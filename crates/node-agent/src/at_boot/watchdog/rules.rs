@@ -354,3 +354,6 @@ fn end(seen: &Observation, last: Action) -> impl Iterator<Item = Action> {
         .into_iter()
         .chain([last])
 }
+
+#[cfg(test)]
+mod tests;
