@@ -140,8 +140,10 @@ impl NodeStatus {
             && self.reason != Some(NodeReason::NodeReplaced)
     }
 
+    /// A node that is only verified again has booted the change before this attempt.
     fn has_booted_change(&self) -> bool {
         self.state == Some(NodeState::Unverified)
+            || self.internal.recheck.is_some()
             || self.reboot_status == Some(RebootStatus::Completed)
     }
 }
@@ -202,6 +204,16 @@ mod tests {
         ] {
             assert_eq!(assess(entry, Value::Null), expected);
         }
+    }
+
+    /// A retry has verified the node without a reboot, and it has gone down in the soak.
+    #[test]
+    fn rechecked_node_runs_image() {
+        let entry = json!({"phase": "Failed", "state": "Changed", "reason": "NodeNotReady",
+            "rebootStatus": "cancelled", "internal": {"recheck": "AfterFailure"}});
+        assert_eq!(assess(entry.clone(), Value::Null).0, OnFailedImage);
+        let entry: NodeStatus = serde_json::from_value(entry).unwrap();
+        assert!(entry.may_have_booted_image());
     }
 
     #[test]
