@@ -34,9 +34,9 @@ pub use fallback::{FallbackPhase, NodeFallback};
 pub use image::{ImageSource, PendingLookup, ResolvedImage};
 pub use inputs::{InputMount, InputVolume, Inputs};
 pub use status::{
-    CordonOwner, InternalStatus, NodeCounts, NodeOpStatus, NodePhase, NodeState, NodeStatus,
-    NodeStep, NodeWarning, OperationScope, Phase, PreflightBasis, RebootStatus, Recheck,
-    ReplacementPhase, ReplacementWait, Soak, Stall, Timers, WorkloadPhase, WorkloadWait,
+    CordonOwner, ExpectedWatchdog, InternalStatus, NodeCounts, NodeOpStatus, NodePhase, NodeState,
+    NodeStatus, NodeStep, NodeWarning, OperationScope, Phase, PreflightBasis, RebootStatus,
+    Recheck, ReplacementPhase, ReplacementWait, Soak, Stall, Timers, WorkloadPhase, WorkloadWait,
 };
 
 // The fields mean what they mean in the Go operator. All new fields are optional.

@@ -4,9 +4,9 @@
 //! agent does. Once the node has fallen back, come back or been rolled back, the [`NextStep`] of
 //! [`FailedNode::assess`](super::FailedNode::assess) replaces their advice.
 
-use super::{NextStep, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
+use super::{FallbackPhase, NextStep, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
 use crate::Purpose;
-use crate::agent::{CONFIGURATION_DIRECTORY, UpgradeCode, WatchdogBlocker, code_of};
+use crate::agent::{CONFIGURATION_DIRECTORY, NodeRole, UpgradeCode, WatchdogBlocker, code_of};
 use crate::rollback::CHECK_PERSISTENT_FILES;
 
 /// Returns the next step for a node that is failing for this reason. `entry` still has its step,
@@ -104,6 +104,10 @@ fn describe_fallback(entry: &NodeStatus) -> String {
         _ => "grub2-editenv /oem/grubenv set next_entry=fallback",
     };
     let by_hand = format!("To boot the previous image, run `{select} && reboot` on the node.");
+    let is_unknown = entry
+        .fallback
+        .as_ref()
+        .is_some_and(|fallback| fallback.phase == FallbackPhase::Unknown);
     match blocker {
         Some(blocker @ WatchdogBlocker::KubernetesChange) => format!(
             "The node does not fall back by itself ({blocker}). Do not boot the previous image \
@@ -112,6 +116,14 @@ fn describe_fallback(entry: &NodeStatus) -> String {
         Some(blocker) => format!("The node does not fall back by itself ({blocker}). {by_hand}"),
         None if code_of(report) == Some(UpgradeCode::WatchdogArmed) => {
             "If the new image hangs, the node falls back after up to three power cycles.".to_owned()
+        }
+        // The lost report may have been that of a new Kubernetes version.
+        None if is_unknown && entry.role == Some(NodeRole::ControlPlane) => format!(
+            "It is unknown whether the node falls back by itself. {by_hand} After a new Kubernetes \
+             minor version, do that only if you also restore a snapshot of the datastore."
+        ),
+        None if is_unknown => {
+            format!("It is unknown whether the node falls back by itself. {by_hand}")
         }
         None => by_hand,
     }

@@ -15,7 +15,7 @@ use crate::names::ANNOTATION_PENDING_VERIFICATION;
 #[derive(JsonSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeFallback {
-    /// Pending, Completed or Cancelled.
+    /// Pending, Completed or Cancelled. Unknown if the report about the watchdog is lost.
     pub phase: FallbackPhase,
 
     /// Approximate time at which the node falls back. Only set while the fallback is pending and
@@ -29,10 +29,23 @@ pub struct NodeFallback {
 pub enum FallbackPhase {
     /// The node is going to reboot into its previous image.
     Pending,
+    /// Like `Pending` if the node has a watchdog, which is not known.
+    Unknown,
     /// The node has rebooted into its previous image.
     Completed,
     /// The node no longer falls back, for example because an administrator has kept the image.
     Cancelled,
+}
+
+impl FallbackPhase {
+    /// Returns the phase of a fallback that has yet to happen.
+    pub fn expected(is_assumed: bool) -> Self {
+        if is_assumed {
+            Self::Unknown
+        } else {
+            Self::Pending
+        }
+    }
 }
 
 impl NodeFallback {
@@ -40,9 +53,10 @@ impl NodeFallback {
     pub fn from_node(node: &Node) -> Option<Self> {
         let value = node.annotations().get(ANNOTATION_PENDING_VERIFICATION)?;
         let value: Value = serde_json::from_str(value).ok()?;
+        let fallback = value.get("fallback")?;
         Some(Self {
-            phase: FallbackPhase::Pending,
-            time: Time::deserialize(&value.get("fallback")?["time"]).ok(),
+            phase: FallbackPhase::expected(fallback["isAssumed"] == true),
+            time: Time::deserialize(&fallback["time"]).ok(),
         })
     }
 
@@ -59,6 +73,16 @@ impl NodeFallback {
             ),
             (FallbackPhase::Pending, None) => {
                 format!("If the node comes up with the new image, it falls back later. {keep}")
+            }
+            (FallbackPhase::Unknown, time) => {
+                let when = time.as_ref().map_or_else(
+                    || "later".to_owned(),
+                    |time| format!("at about {}", time.0.strftime("%Y-%m-%d %H:%M UTC")),
+                );
+                format!(
+                    "It is unknown whether the node has a watchdog, because the report of its Job \
+                     is lost. With one, it falls back {when}. {keep}"
+                )
             }
             // No Pod has run that could count the files.
             (FallbackPhase::Completed, _) => format!(

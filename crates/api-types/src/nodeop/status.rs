@@ -266,10 +266,9 @@ pub struct InternalStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait: Option<String>,
 
-    /// The seconds for which the node's rollback watchdog waits for the verification,
-    /// once the node has joined the cluster. Not set if the command has armed no watchdog.
+    /// The rollback watchdog of the node. Not set if the command has armed none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub watchdog_seconds: Option<i32>,
+    pub watchdog: Option<ExpectedWatchdog>,
 
     /// Set while the node may undo the command's change, which no Pod has confirmed yet. The ID of
     /// the boot in which the command runs, and later of the boot that is being verified.
@@ -345,6 +344,16 @@ impl InternalStatus {
     fn is_empty(&self) -> bool {
         *self == Self::default()
     }
+}
+
+/// What the controller knows about the rollback watchdog of a node.
+#[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpectedWatchdog {
+    /// The seconds for which it waits for the verification, once the node has joined the cluster.
+    pub seconds: i32,
+    /// True if the upgrade has asked for a watchdog, and the report about it is lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub assumed: bool,
 }
 
 /// Why a node is verified without running the command.

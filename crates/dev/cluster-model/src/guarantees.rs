@@ -27,7 +27,9 @@ mod workloads;
 use std::collections::BTreeMap;
 
 use api_types::NodeOpSpec;
-use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODE, LABEL_NODEOPUPGRADE};
+use api_types::names::{
+    ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_PENDING_VERIFICATION, LABEL_NODE, LABEL_NODEOPUPGRADE,
+};
 use serde_json::Value;
 
 pub(crate) use self::requests::RESTORED;
@@ -192,6 +194,12 @@ impl World {
         if is_cordoned(before) != is_cordoned(after) {
             self.check_cordon_change(after, actor);
         }
+        if matches!(actor, Actor::Operator(_))
+            && before.annotation(ANNOTATION_PENDING_VERIFICATION).is_some()
+            && !self.has_pending_verification(name)
+        {
+            self.note_withdrawn_verification(name);
+        }
         if claimant(before) != claimant(after) {
             match claimant(after) {
                 Some(operation) => self.check_action(Action::Claim, operation, name),
@@ -257,6 +265,7 @@ impl World {
             self.note_result(uid, node);
             if has_failed(entry) {
                 self.note_failure(node);
+                self.check_failed_node_falls_back(node);
             }
         }
         let phase = &after["status"]["phase"];

@@ -143,10 +143,11 @@ pub(crate) async fn set_fallback(
             Some(NodeState::Down) => None,
             _ => entry.since.as_ref().map(|since| since.0),
         };
-        entry.internal.watchdog_seconds.map(|seconds| {
+        entry.internal.watchdog.map(|watchdog| {
             let fallback = Fallback {
                 image: image_name(node_op, &context.settings).to_owned(),
-                seconds,
+                seconds: watchdog.seconds,
+                is_assumed: watchdog.assumed,
                 boot_id: String::new(),
                 versions: ready_since.map(|_| versions_hash(&node)),
                 time: None,

@@ -65,6 +65,10 @@ pub(crate) struct Fallback {
     pub image: String,
     /// Seconds for which the watchdog waits, once the node is Ready with that image.
     pub seconds: i32,
+    /// `true` if the node may have no watchdog, because the report of its Job is lost. Such a
+    /// fallback is cancelled once it is overdue.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_assumed: bool,
     /// The last boot that the Node has reported.
     #[serde(rename = "bootID")]
     pub boot_id: String,
@@ -94,7 +98,7 @@ impl Fallback {
     /// Returns what the status of the node says about this fallback.
     pub(crate) fn to_status(&self) -> NodeFallback {
         NodeFallback {
-            phase: FallbackPhase::Pending,
+            phase: FallbackPhase::expected(self.is_assumed),
             time: self.time.clone(),
         }
     }
@@ -224,6 +228,7 @@ mod tests {
         let fallback = Fallback {
             image: "os:v2".to_owned(),
             seconds: 1800,
+            is_assumed: false,
             boot_id: String::new(),
             versions: Some(versions("new")),
             time: None,

@@ -34,7 +34,7 @@ pub(crate) fn are_pending(node_op: &NodeOp) -> bool {
 
 fn is_pending(entry: &NodeStatus) -> bool {
     let phase = entry.fallback.as_ref().map(|fallback| fallback.phase);
-    phase == Some(FallbackPhase::Pending)
+    matches!(phase, Some(FallbackPhase::Pending | FallbackPhase::Unknown))
 }
 
 fn is_down(entry: &NodeStatus) -> bool {
@@ -115,12 +115,15 @@ fn describe(name: &str, entry: &NodeStatus, node: Option<&Node>) -> String {
     let state = match (state, &entry.fallback) {
         _ if entry.internal.has_left_image => "The node is back on its previous image".to_owned(),
         (FailedState::OnUnknownImage, fallback) => {
-            let time = fallback
-                .as_ref()
-                .and_then(|fallback| fallback.time.as_ref());
-            let fallback = time.map(|time| {
-                let time = time.0.strftime("%Y-%m-%d %H:%M UTC");
-                format!(" From the new one, it falls back at about {time}.")
+            let fallback = fallback.as_ref().and_then(|fallback| {
+                let time = fallback.time.as_ref()?.0.strftime("%Y-%m-%d %H:%M UTC");
+                let verb = match fallback.phase {
+                    FallbackPhase::Unknown => "may fall",
+                    _ => "falls",
+                };
+                Some(format!(
+                    " From the new one, it {verb} back at about {time}."
+                ))
             });
             format!(
                 "It has come back since, with either image.{} If it was only off or slow, a retry \

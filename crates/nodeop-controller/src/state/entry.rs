@@ -179,7 +179,7 @@ fn finish(entry: &mut NodeStatus, phase: NodePhase) {
             replacements: None,
             workloads: None,
             soak: None,
-            watchdog_seconds: None,
+            watchdog: None,
             unconfirmed_boot_id: None,
             ..std::mem::take(&mut entry.internal)
         },

@@ -65,7 +65,7 @@
       - {type: Progressing, status: "True", reason: Running, message: "", lastTransitionTime: "2026-01-01T00:00:00Z"}
     nodeStatuses:
       node-a: {phase: Completed, rebootStatus: completed}
-      node-c: {phase: Failed, internal: {failure: no network, watchdogSeconds: 1800}, fallback: {phase: Pending, time: "2026-01-01T00:30:00Z"}}
+      node-c: {phase: Failed, internal: {failure: no network, watchdog: {seconds: 1800}}, fallback: {phase: Pending, time: "2026-01-01T00:30:00Z"}}
 - case: an image that is left out
   spec: {concurrency: 1}
   rejected: "spec.image: Required value"

@@ -4,7 +4,7 @@ use crate::machines::{claimant, is_cordoned};
 use crate::scenario::MAIN;
 use crate::setting::Setting;
 use crate::state::history::{Action, Cordon, entries};
-use crate::state::machine::{Power, System};
+use crate::state::machine::{Power, Subject, System};
 use crate::state::request::NodeResult;
 use crate::store::{Kind, text};
 use crate::time::Seconds;
@@ -64,9 +64,42 @@ impl World {
         self.end_announced_fallback(name);
     }
 
+    /// Records that the operator has removed `pending-verification` from a Node.
+    pub(super) fn note_withdrawn_verification(&mut self, name: &str) {
+        let record = &self.history.nodes[name];
+        let machine = &self.machines[name];
+        // A node that is down falls back too, if it comes up with the image.
+        let has_tried_image = machine.watchdog.as_ref().is_some_and(|watchdog| {
+            watchdog.subject == Subject::Image && machine.boot > watchdog.armed_in
+        });
+        let is_accepted =
+            record.was_verified || record.was_released || record.uncordoned_by_hand_at.is_some();
+        if has_tried_image && !machine.runs_passive && !is_accepted {
+            self.history.node(name).has_cancelled_fallback = true;
+            self.check_failed_node_falls_back(name);
+        }
+    }
+
+    /// Checks that the operator does not make a node keep an image which it treats as failed. This
+    /// may show at the failure or at the cancellation, whichever comes last.
+    pub(super) fn check_failed_node_falls_back(&mut self, name: &str) {
+        let record = &self.history.nodes[name];
+        if record.has_cancelled_fallback
+            && !record.was_verified
+            && record.cordon == Some(Cordon::MarksFailure)
+            && !self.machines[name].runs_passive
+        {
+            let explanation = format!("{name} is failed, unverified and cordoned, and stays so");
+            self.violate("G12 fallback-of-failed-node-cancelled", explanation);
+        }
+    }
+
     /// Records that an upgrade has written an image, about which nothing is known yet.
     pub(crate) fn note_new_image(&mut self, name: &str) {
-        self.history.node(name).was_released = false;
+        let record = self.history.node(name);
+        record.was_released = false;
+        record.was_verified = false;
+        record.has_cancelled_fallback = false;
     }
 
     /// Records that a node which runs its new image may keep it.

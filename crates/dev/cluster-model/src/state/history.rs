@@ -156,6 +156,11 @@ pub(crate) struct NodeRecord {
     pub(crate) has_announced_fallback: bool,
     /// Whether it has joined without `pending-verification` since an upgrade last wrote its image.
     pub(crate) was_released: bool,
+    /// Whether a verification has passed since then.
+    pub(crate) was_verified: bool,
+    /// Whether the operator has told its watchdog to keep an image that it runs unverified, and
+    /// nothing has accepted or replaced that image since.
+    pub(crate) has_cancelled_fallback: bool,
     /// The number of reboots that its watchdog has caused.
     pub(crate) fallbacks: u32,
     pub(crate) boots_of_passive: u32,

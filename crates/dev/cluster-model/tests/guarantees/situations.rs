@@ -369,6 +369,15 @@ mod rollback {
         }
     }
 
+    // The controller ends the Job, which deletes the Pod with the report about the watchdog.
+    #[test]
+    fn sidecar_does_not_cancel_fallback() {
+        let ending = play(&format!(
+            "{ROLLS_BACK}/ImageStartsNoPod/Draining+0:InjectSidecar"
+        ));
+        assert_eq!(ending.machines["w1"].version, "v1");
+    }
+
     // The two delays move the start of the rollback across the time of the fallback.
     #[test]
     fn race_with_watchdog_ends_on_previous_image() {

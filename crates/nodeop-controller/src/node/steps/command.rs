@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use api_types::agent::{OTHER_BOOT, watchdog_seconds};
+use api_types::agent::{OTHER_BOOT, UpgradeOptions, WatchdogBlocker, code_of, watchdog_seconds};
 use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, VALUE_TRUE, WATCHDOG_CONTAINER};
-use api_types::nodeop::{NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
+use api_types::nodeop::{
+    ExpectedWatchdog, NodeOp, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
+};
 use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -19,6 +21,7 @@ use super::fallback::await_fallback;
 use super::pods::{self, MIN_AGE};
 use super::verify::after_verification;
 use crate::annotations::{claims, marks};
+use crate::cleanup;
 use crate::node::preconditions::{self, Check, NodeAction};
 use crate::objects::{self, job_name};
 use crate::observe::admission::explain_rejection;
@@ -168,8 +171,12 @@ pub(super) async fn running(
         {
             Ok(failed(entry, &job, &pods, reason, message))
         }
-        Some(_) => succeeded(reconcile, node, entry, &pods).await,
+        Some(_) => succeeded(reconcile, node, entry, &job, &pods).await,
         None => {
+            // The Pod may be gone when the Job has its result, as always after a sidecar.
+            if let Some(pod) = pods.first() {
+                record_report(entry, Some(&**pod).filter(|pod| has_succeeded(pod)));
+            }
             let outcome = unfinished(reconcile, node, entry, &job, pods.first()).await?;
             let outcome = if is_ended(&job) {
                 outcome
@@ -186,16 +193,22 @@ async fn succeeded(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
+    job: &Job,
     pods: &[Arc<Pod>],
 ) -> Result<StepOutcome> {
-    let spec = &reconcile.node_op.spec;
-    marks::forget_fallback(reconcile.context, reconcile.node_op, node).await?;
-    let has_succeeded = |pod: &&Arc<Pod>| matches!(progress(pod), Progress::Succeeded(_));
-    let pod = pods.iter().find(has_succeeded);
-    entry.report = pod.and_then(|pod| pods::report(pod));
-    entry.internal.watchdog_seconds = entry.report.as_deref().and_then(watchdog_seconds);
-    let warning = pod.and_then(|pod| pods::warning(pod));
-    set_warning(entry, NodeReason::CommandWarning, warning.as_deref());
+    let node_op = reconcile.node_op;
+    let spec = &node_op.spec;
+    marks::forget_fallback(reconcile.context, node_op, node).await?;
+    if let Some(pod) = pods.iter().find(|pod| has_succeeded(pod)) {
+        record_report(entry, Some(pod));
+    } else if entry.report.is_none() && node_op.purpose().boots_new_image() {
+        // The cache may show the Job's result before that of its Pod, and only this report says
+        // whether the node has a watchdog.
+        let pods = cleanup::list::<Pod>(reconcile.context, &reconcile.owner).await?;
+        let is_reporter = |pod: &&Pod| is_controlled_by(*pod, job) && has_succeeded(pod);
+        record_report(entry, pods.iter().find(is_reporter));
+    }
+    entry.internal.watchdog = expected_watchdog(node_op, entry.report.as_deref());
     if spec.reboot_on_success {
         // The reboot has to end the boot in which the command succeeded. That is the boot in which
         // it started, unless the Job may have repeated it in another one.
@@ -210,6 +223,40 @@ async fn succeeded(
     } else {
         Ok(after_verification(spec, String::new()))
     }
+}
+
+fn has_succeeded(pod: &Pod) -> bool {
+    matches!(progress(pod), Progress::Succeeded(_))
+}
+
+/// Records the report and the warning of the Pod whose command has succeeded. Without such a Pod,
+/// removes those of an earlier one, whose work the Job repeats.
+fn record_report(entry: &mut NodeStatus, pod: Option<&Pod>) {
+    entry.report = pod.and_then(pods::report);
+    let warning = pod.and_then(pods::warning);
+    set_warning(entry, NodeReason::CommandWarning, warning.as_deref());
+}
+
+/// Returns the watchdog of a node whose command has succeeded with this report. A missing report is
+/// no proof that the node has none: the operator would then tell it to keep an image that fails.
+fn expected_watchdog(node_op: &NodeOp, report: Option<&str>) -> Option<ExpectedWatchdog> {
+    if let Some(seconds) = report.and_then(watchdog_seconds) {
+        return Some(ExpectedWatchdog {
+            seconds,
+            assumed: false,
+        });
+    }
+    if report.and_then(code_of::<WatchdogBlocker>).is_some() || !node_op.purpose().boots_new_image()
+    {
+        return None;
+    }
+    let verify_timeout = node_op.spec.verify.as_ref()?.active_deadline_seconds;
+    let seconds = UpgradeOptions::from_command(&node_op.spec.command)?
+        .watchdog_seconds(verify_timeout.try_into().ok()?)?;
+    Some(ExpectedWatchdog {
+        seconds: seconds.try_into().ok()?,
+        assumed: true,
+    })
 }
 
 /// Explains why a Job has failed. Its newest Pod has the last output of the command.

@@ -1,6 +1,6 @@
 //! G12: what becomes of a node after it has failed in an upgrade.
 
-use api_types::agent::Step;
+use api_types::agent::{Step, UpgradeOptions};
 use api_types::detection::ANNOTATION_DETECTED;
 use api_types::names::ANNOTATION_PENDING_VERIFICATION;
 use api_types::nodeop::{NodeFallback, should_retry};
@@ -8,13 +8,32 @@ use api_types::rollback::RollbackScope;
 
 use super::*;
 
-/// Returns an upgrade that reboots `a`, whose command has given this report.
+/// Returns an upgrade whose command runs on `a`, and has to arm a watchdog with this timeout.
+async fn running(fallback_after_seconds: Option<u32>) -> World {
+    let options = UpgradeOptions {
+        fallback_after_seconds,
+        ..UpgradeOptions::default()
+    };
+    let fields = json!({"command": options.command(Step::Apply, &[]), "rebootTimeoutSeconds": 300});
+    let mut world = upgrade(fields, &["a", "b"]);
+    world.reach("a", NodeStep::Running).await;
+    world
+}
+
+fn command_with_report(report: &str) -> Value {
+    container(
+        "nodeop",
+        &json!({"terminated": {"exitCode": 0, "message": report}}),
+    )
+}
+
+/// Returns an upgrade that reboots `a`, whose command has given this report. A command reports
+/// nothing only if no watchdog was requested.
 async fn rebooting(report: &str) -> World {
-    let mut world = upgrade(json!({"rebootTimeoutSeconds": 300}), &["a", "b"]);
+    let mut world = running((!report.is_empty()).then_some(1800)).await;
+    let status = json!({"phase": "Succeeded", "containerStatuses": [command_with_report(report)]});
+    add_pod_of_job(&world, &status);
     world.reach("a", NodeStep::Rebooting).await;
-    let seconds = report.starts_with("WatchdogArmed").then_some(1800);
-    let entry = json!({"report": report, "internal": {"watchdogSeconds": seconds}});
-    set_entry(&world, NODE_OP, "a", &entry);
     world
 }
 
@@ -262,6 +281,92 @@ async fn reboot_timeout_of_rollback_stays_true() {
     run_for(&mut world, 400).await;
     assert_failed(&world, "a", NodeReason::RebootTimedOut, "Once it is Ready");
     assert!(!message(&world, "a").contains("is down"));
+}
+
+/// The Job's result may arrive without the report of its Pod.
+mod missed_report {
+    use super::*;
+
+    const ARMED: &str = "WatchdogArmed 2400s";
+
+    /// Fails the verification of `a`, and returns the phase of its fallback.
+    async fn fail_verification(world: &mut World) -> Value {
+        world.reach("a", NodeStep::Verifying).await;
+        verify(world, "a", 1, "MissingComponent v2").await;
+        entry_json(world, "a")["fallback"]["phase"].clone()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pod_is_read_if_its_cache_lags() {
+        for (report, phase) in [(ARMED, json!("Pending")), ("KubernetesChange", Value::Null)] {
+            let mut world = running(Some(1800)).await;
+            add_pod_of_job(&world, &json!({"phase": "Running"}));
+            world.end_jobs("Complete");
+            world.fill_caches();
+            world.are_caches_stale = true;
+            world.end_pods("of-job", 0, report);
+            world.reconcile().await.unwrap();
+            world.are_caches_stale = false;
+            assert_eq!(world.entry("a").report.as_deref(), Some(report));
+            assert_eq!(fail_verification(&mut world).await, phase);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn report_outlives_pod_with_sidecar() {
+        let mut world = running(Some(1800)).await;
+        let containers = [
+            command_with_report(ARMED),
+            container("proxy", &json!({"running": {}})),
+        ];
+        add_pod_of_job(
+            &world,
+            &json!({"phase": "Running", "containerStatuses": containers}),
+        );
+        world.reconcile().await.unwrap();
+        world.reconcile_after(60).await;
+        world.remove(JOB_POD);
+        world.end_jobs("Failed");
+        world.reconcile().await.unwrap();
+        assert_eq!(fail_verification(&mut world).await, "Pending");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn fallback_is_unknown_until_it_is_overdue() {
+        let mut world = running(Some(1800)).await;
+        assert_eq!(fail_verification(&mut world).await, "Unknown");
+        let message = message(&world, "a");
+        assert!(
+            message.contains("unknown whether the node has a watchdog"),
+            "{message}"
+        );
+        let node = parse(&world.get(&node_path("a")));
+        assert_eq!(NodeFallback::from_node(&node), world.entry("a").fallback);
+        world.sweep_for(1790).await;
+        assert_eq!(fallback_and_cordon(&world), (true, true));
+        world.sweep_for(2500).await;
+        settle(&mut world).await;
+        assert_eq!(entry_json(&world, "a")["fallback"]["phase"], "Cancelled");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_fallback_is_assumed_unless_requested() {
+        let mut world = running(None).await;
+        assert_eq!(fail_verification(&mut world).await, Value::Null);
+        assert_eq!(fallback_and_cordon(&world), (false, true));
+    }
+
+    /// The lost report may have been `KubernetesChange`.
+    #[tokio::test(start_paused = true)]
+    async fn advice_for_lost_node_warns_of_datastore() {
+        let mut world = running(Some(1800)).await;
+        world.reach("a", NodeStep::Rebooting).await;
+        set_entry(&world, NODE_OP, "a", &json!({"role": "ControlPlane"}));
+        world.set_ready("a", false);
+        run_for(&mut world, 400).await;
+        let message = message(&world, "a");
+        assert!(message.contains("snapshot of the datastore"), "{message}");
+    }
 }
 
 /// A NodeOp with `fallbackAfterSeconds`. The model has the stories of whole restores.
