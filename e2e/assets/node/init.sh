@@ -3,8 +3,16 @@
 # `poweroff` of busybox send SIGTERM and SIGUSR2 to it.
 set -u
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-trap 'unplug_member; stop_containers; busybox reboot -f' TERM
-trap 'busybox poweroff -f' USR2
+trap 'stop_watchdog; unplug_member; stop_containers; busybox reboot -f' TERM
+trap 'stop_watchdog; busybox poweroff -f' USR2
+
+# Stops the rollback watchdog as systemd does, if stages.sh has started it. Otherwise, it would count
+# the boot as a crash.
+stop_watchdog() {
+    kill "${watchdog:-}" 2> /dev/null || return 0
+    (sleep 90 && kill -KILL "$watchdog") &
+    wait "$watchdog"
+}
 
 # A member of the control plane goes silent, so that its clients get neither a FIN nor a RST.
 unplug_member() {

@@ -120,6 +120,14 @@ impl Node {
         self.end_with(Signal::USR2).await
     }
 
+    /// Reboots the node in order, as an administrator would, and waits until it is Ready again.
+    pub async fn reboot(&self) -> anyhow::Result<()> {
+        let before = self.boots()?.len();
+        self.signal(Signal::TERM)?;
+        self.until(|boots| boots.len() > before, "boot").await?;
+        self.wait_ready().await
+    }
+
     /// Disconnects the node's network. Its Pods continue to run, but neither they nor its kubelet
     /// reach anything outside the node.
     pub async fn unplug(&self) -> anyhow::Result<()> {

@@ -1,7 +1,8 @@
 //! A worker whose kubelet reads its flags from a persistent directory. It comes back by itself from
 //! an image that has bad flags there (G12), and from a NodeOp that writes them. It keeps good ones.
-//! In between, a user's own check rejects an image.
+//! In between, a user's own check rejects an image. Another worker keeps a good image.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::nodeop::{NodeOp, NodePhase};
@@ -10,13 +11,14 @@ use e2e::cluster::Cluster;
 use e2e::images::{self, Upgrade};
 use e2e::nodes::{NodeSpec, RealNodes};
 use e2e::operator::Spec;
-use e2e::plugin::kairos_until_failed;
+use e2e::plugin::{kairos, kairos_until_failed};
 use e2e::wait;
 use e2e::world::{World, has_finished};
 use serde_json::json;
 
 const NODE: &str = "worker";
 const IMAGE: &str = "registry.example.com/kairos:bad-flags";
+const GOOD_IMAGE: &str = "registry.example.com/kairos:good";
 const UNFIT_IMAGE: &str = "registry.example.com/kairos:fails-check";
 const CHECK: &str = include_str!("../../../deploy/examples/node-check.yaml");
 /// The node's file with further flags for its kubelet, as the persistent partition has it.
@@ -28,17 +30,43 @@ fn release(version: &str) -> String {
     format!("KAIROS_ID=\"kairos\"\nKAIROS_VERSION=\"{version}\"\n")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn node_comes_back_from_bad_kubelet_flags() {
+async fn start() -> (Arc<Cluster>, RealNodes) {
     let spec = NodeSpec::new(NODE)
         .label("kairos.io/managed", "true")
         .runs_watchdog()
         .kairos_release(release("v3.5.0"));
-    let (cluster, nodes) = Cluster::builder()
+    Cluster::builder()
         .controllers([Spec::nodeop_with_priority(), Spec::upgrade()])
         .start_with_nodes(&[spec])
         .await
-        .unwrap();
+        .unwrap()
+}
+
+/// Only a watchdog that is stopped at the shutdown can tell a reboot from a crash.
+#[tokio::test(flavor = "multi_thread")]
+async fn orderly_reboots_keep_verified_image() {
+    let (cluster, nodes) = start().await;
+    let world = World::<NodeOpUpgrade>::new(&cluster, "reboots").await;
+    let image = images::kairos(nodes.busybox().unwrap(), &release("v3.6.0"), Upgrade::Works);
+    let image = image.and_then(images::with_watchdog_commands).unwrap();
+    nodes.images().put(GOOD_IMAGE, image).unwrap();
+    kairos(&cluster, world.name(), TIMEOUT, &["upgrade", GOOD_IMAGE]).await;
+
+    let node = nodes.get(NODE).unwrap();
+    for _ in 0..2 {
+        node.reboot().await.unwrap();
+    }
+    assert_eq!(
+        node.written_file("etc/kairos-release"),
+        Some(release("v3.6.0"))
+    );
+    // A watchdog that had ended would prove nothing.
+    assert!(node.written_file("oem/95_rollback_watchdog.yaml").is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_comes_back_from_bad_kubelet_flags() {
+    let (cluster, nodes) = start().await;
     let world = World::<NodeOpUpgrade>::new(&cluster, "fallback").await;
     bad_image_undoes_itself(&world, &nodes).await;
     own_check_rejects_image(&world, &nodes).await;
