@@ -152,8 +152,7 @@ impl<'a> Grub<'a> {
     ///
     /// Fails if `/run` or the state partition cannot be written, or a command is missing.
     pub fn set_precaution(&self, commands: &Commands) -> anyhow::Result<()> {
-        fs::write(self.host.join(PRECAUTION), "")
-            .with_context(|| format!("failed to write /{PRECAUTION}"))?;
+        self.note_precaution()?;
         if self.is_marked_as_failed().unwrap_or(false) {
             return Ok(());
         }
@@ -169,6 +168,16 @@ impl<'a> Grub<'a> {
         self.edit(commands, |editor| self.set_assessment(commands, editor, ""))?;
         self.forget_precaution();
         Ok(())
+    }
+
+    /// Treats the variables as a precaution from now on, and leaves them as they are.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `/run` cannot be written.
+    pub fn note_precaution(&self) -> anyhow::Result<()> {
+        fs::write(self.host.join(PRECAUTION), "")
+            .with_context(|| format!("failed to write /{PRECAUTION}"))
     }
 
     /// Stops treating the variables as a precaution, and leaves them as they are.
@@ -256,10 +265,12 @@ impl<'a> Grub<'a> {
     /// because it would outlive an upgrade.
     fn mark_as_failed(&self, commands: &Commands, editor: &str) -> anyhow::Result<()> {
         self.set_assessment(commands, editor, "yes")?;
-        // An entry for the next boot would take precedence over the assessment.
-        for path in ENVIRONMENTS.map(|path| self.host.join(path)) {
-            if path.is_file() {
-                commands.run(editor, &[&path, &"set", &"next_entry="])?;
+        // An entry for the next boot would take precedence over the assessment. A block without one
+        // is left alone, because it may be damaged or read-only.
+        for path in ENVIRONMENTS {
+            let block = self.host.read_text(path).ok().flatten().unwrap_or_default();
+            if variable(&block, "next_entry").is_some() {
+                commands.run(editor, &[&self.host.join(path), &"set", &"next_entry="])?;
             }
         }
         Ok(())

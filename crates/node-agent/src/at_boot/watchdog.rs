@@ -36,8 +36,8 @@ const TIMEOUT: Duration = Duration::from_mins(2);
 /// The subcommands of `watchdog`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum Command {
-    /// Tries whether the watchdog would see that the node has joined, and changes nothing. Prints
-    /// how as JSON, or null.
+    /// Tries whether the watchdog would see that the node has joined. Prints how as JSON, or null.
+    /// Writes only copies of the kubelet's credentials, to /run/rollback-watchdog.
     Check {
         /// Directory at which the node's root file system is mounted.
         #[arg(long)]
@@ -118,7 +118,8 @@ pub fn watch(environment: &Environment<'_>) -> anyhow::Result<()> {
                 Ok(ControlFlow::Continue(())) => {}
                 Ok(ControlFlow::Break(())) => return Ok(()),
                 Err(error) => {
-                    // Each step repeats the action, and the console needs the error only once.
+                    // Each step repeats the action, and the console needs the error only once. At a
+                    // shutdown, that goes on until systemd kills the process.
                     let error = format!("{error:#}; retrying");
                     if error != last_error {
                         machine.print(&error);

@@ -4,8 +4,6 @@
 //! binary. The watchdog keeps comparing its plan with the one in `/oem`, so removing that hook
 //! stops it, and so does the hook of a later operation.
 
-use std::collections::BTreeMap;
-
 use anyhow::Context as _;
 use kairos_host::root::HostRoot;
 use serde::{Deserialize, Serialize};
@@ -51,6 +49,8 @@ pub enum Change {
         active: String,
         /// The ID of the previous image.
         passive: String,
+        /// The ID of the boot in which it has armed the watchdog. A retry may leave the same images.
+        boot: String,
     },
     /// The command of a NodeOp.
     Configuration {
@@ -92,47 +92,28 @@ impl Change {
 }
 
 impl Plan {
-    /// Returns the plan of the armed watchdog, or `None` if `/oem` has no hook with a plan.
+    /// Returns the plan of the armed watchdog, or `None` if `/oem` has no hook. Fails if the hook
+    /// cannot be read, or has lost its plan.
     pub(crate) fn read(host: &HostRoot) -> anyhow::Result<Option<Self>> {
         Self::read_in(host, OEM)
     }
 
     /// Like [`Self::read`], for the hook in this directory.
     pub(crate) fn read_in(host: &HostRoot, directory: &str) -> anyhow::Result<Option<Self>> {
-        let hook = host.read_text(&format!("{directory}/{HOOK}"))?;
-        Ok(hook.and_then(|hook| Self::from_hook(&hook)))
+        let Some(hook) = host.read_text(&format!("{directory}/{HOOK}"))? else {
+            return Ok(None);
+        };
+        // The plan is one line, so it survives a command that has made the YAML around it invalid.
+        hook.lines()
+            .find_map(|line| serde_json::from_str(line).ok())
+            .map(Some)
+            .with_context(|| format!("/{directory}/{HOOK} has no plan"))
     }
 
     /// Returns the plan with which the watchdog was started in this boot.
     pub(crate) fn read_running(host: &HostRoot) -> anyhow::Result<Self> {
         let json = host.read_text(RUNNING_PLAN)?.unwrap_or_default();
         serde_json::from_str(&json).with_context(|| format!("failed to read {RUNNING_PLAN}"))
-    }
-
-    fn from_hook(hook: &str) -> Option<Self> {
-        #[derive(Deserialize)]
-        struct CloudConfig {
-            stages: BTreeMap<String, Vec<Stage>>,
-        }
-        #[derive(Deserialize)]
-        struct Stage {
-            #[serde(default)]
-            files: Vec<File>,
-        }
-        #[derive(Deserialize)]
-        struct File {
-            path: String,
-            content: String,
-        }
-
-        let file = serde_saphyr::from_str::<CloudConfig>(hook)
-            .ok()?
-            .stages
-            .into_values()
-            .flatten()
-            .flat_map(|stage| stage.files)
-            .find(|file| file.path == RUNNING_PLAN)?;
-        serde_json::from_str(&file.content).ok()
     }
 
     /// Returns the plan as one line. It never contains `{{`, at which Kairos would start to expand

@@ -11,6 +11,7 @@ use crate::test_node::{STATE, TestNode, read};
 const CONFIG: &str = "oem/95_rollback_watchdog.yaml";
 const NETWORK: &str = "run/rollback-watchdog/network";
 const AGENT: &str = "image/tmp/kairos-node-agent/node-agent";
+const BOOT_ID: &str = "host/proc/sys/kernel/random/boot_id";
 const UPGRADE: [&str; 4] = ["run", "active", "fallback-after=1800", "--"];
 
 /// Creates a node on which the watchdog can be armed. The watchdog's trial run prints `facts`.
@@ -21,6 +22,7 @@ fn test_node(facts: &str) -> TestNode {
     let asked = node.path("asked");
     let agent = format!("#!/bin/sh\n: > {}\necho '{facts}'\n", asked.display());
     node.write(AGENT, &agent);
+    node.write(BOOT_ID, "boot-1\n");
     node.link("image/sbin", "../bin");
     node.fake_command(
         "nsenter",
@@ -52,6 +54,7 @@ fn arm_with_gateway(node: &TestNode) {
         change: Change::Image {
             active: "17".to_owned(),
             passive: "04".to_owned(),
+            boot: "boot-1".to_owned(),
         },
         timeouts: Timeouts {
             join: 1800,
@@ -91,7 +94,7 @@ fn upgrade_installs_watchdog_cloud_config() {
         uuid.collect::<Vec<_>>().concat()
     };
     let expected = json!({
-        "change": {"image": {"active": id("active"), "passive": id("passive")}},
+        "change": {"image": {"active": id("active"), "passive": id("passive"), "boot": "boot-1"}},
         "timeouts": {"join": 1800, "verify": 1800}, "probe": FACTS.parse::<Value>().unwrap(),
     });
     assert_eq!(plan(&node), expected);
@@ -275,6 +278,25 @@ fn upgrades_keep_one_copy_and_no_earlier_notes() {
             .contains("agent")
     });
     assert_eq!(copies.count(), 1);
+}
+
+/// A retry that writes no slot is so quick that the earlier watchdog still runs. Replacing its
+/// binary would keep the partition writable, and with the same plan it would not end.
+#[test]
+fn arming_again_keeps_binary_and_changes_plan() {
+    let node = test_node(FACTS);
+    let retry = ["run", "active", "fallback-after=1800", "request=1", "--"];
+    node.run(&retry);
+    let first = plan(&node);
+    node.write(BOOT_ID, "boot-2\n");
+    node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
+    let outcome = node.run(&retry);
+    assert_eq!(
+        (&*outcome.termination, outcome.agent.len()),
+        ("WatchdogArmed 1800s", 0)
+    );
+    assert_ne!(plan(&node)["change"], first["change"]);
+    assert!(!outcome.mounts.concat().contains("remount"), "{outcome:?}");
 }
 
 #[test]

@@ -141,6 +141,39 @@ mod failures {
         assert_has_fallen_back(&machine, &output);
     }
 
+    #[test]
+    fn unwritable_block_without_next_entry_stops_no_fallback() {
+        let machine = upgraded("0 absent");
+        machine.break_command("grub2-editenv", "case $1 in */oem/grubenv) exit 1 ;; esac");
+        let (_, output) = machine.boot();
+        assert_has_fallen_back(&machine, &output);
+    }
+
+    #[test]
+    fn node_that_recovers_after_half_of_fallback_keeps_new_system() {
+        let machine = upgraded("0 absent, 2100 joined");
+        machine.write("event", "echo next_entry=cos > $HOST_DIR/oem/grubenv\n");
+        machine.break_command("grub2-editenv", "case $1 in */oem/grubenv) exit 1 ;; esac");
+        let (_, output) = machine.boot();
+        machine.write("oem/grubenv", "");
+        leaves_alone(&machine, &output);
+    }
+
+    /// The command has meant other files in `/oem`. Only removing the hook stops the watchdog.
+    #[test]
+    #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+    fn damaged_hook_stops_no_restore() {
+        let damages: [fn(String) -> String; 2] = [|hook| hook + "stages: [\n", |_| "[".to_owned()];
+        for damage in damages {
+            let machine = changed("0 absent");
+            machine.write(CONFIG, &damage(machine.read(CONFIG)));
+            machine.boot();
+            assert!(machine.rebooted_at().is_some() && !has_change(&machine));
+            machine.boot();
+            assert!(!machine.path(CONFIG).exists());
+        }
+    }
+
     /// A reset of Kairos keeps `/oem`, and formats the other partitions.
     #[test]
     #[ignore = "needs rsync, so `cargo xtask test model` runs it"]

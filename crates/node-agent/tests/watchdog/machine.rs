@@ -237,7 +237,11 @@ impl Machine {
             format!("{:02x}", image.as_bytes()[0]).repeat(16)
         });
         let plan = Plan {
-            change: Change::Image { active, passive },
+            change: Change::Image {
+                active,
+                passive,
+                boot: self.read("proc/sys/kernel/random/boot_id"),
+            },
             timeouts: Timeouts {
                 join: seconds,
                 verify: seconds,

@@ -228,8 +228,8 @@ fn power_cut_ends_in_stable_system() {
     for (api, crashes, cuts) in [
         ("0 joined", 0, 4),
         ("0 absent", 0, 10),
-        ("0 joined", 1, 14),
-        ("0 absent", 1, 18),
+        ("0 joined", 1, 13),
+        ("0 absent", 1, 16),
     ] {
         for cut in 1.. {
             let machine = Machine::upgraded(300, api);
@@ -237,7 +237,9 @@ fn power_cut_ends_in_stable_system() {
             for _ in 0..crashes {
                 machine.boot();
             }
-            machine.write("event", "");
+            // An entry for the next boot gives the fallback one more write.
+            let entry = "[ $now != 60 ] || echo next_entry=fallback > $HOST_DIR/oem/grubenv\n";
+            machine.write("event", entry);
             machine.write("cut", &format!("{cut}\n"));
             machine.boot();
             let was_cut = machine.read("cut").trim() == "0";
@@ -278,6 +280,17 @@ fn reads_kubeconfigs_of_all_distributions() {
             ("node-1", &*format!("/{path}"), true)
         );
     }
+    // client-go reads only the first document, and a bundle of authorities has no size limit.
+    let padding = "# An authority.\n".repeat(10_000);
+    let kubeconfig = format!("---\n{padding}{inline}---\n");
+    machine.write("etc/kubernetes/kubelet.conf", &kubeconfig);
+    let bundle = format!("secret\n{padding}");
+    machine.write("var/lib/kubelet/kubelet.pem", &bundle);
+    assert_eq!(
+        machine.trial().unwrap().kubeconfig,
+        "/etc/kubernetes/kubelet.conf"
+    );
+    assert!(machine.read("run/rollback-watchdog/client-certificate") == bundle);
     // The trial run fails if it cannot see that a healthy node has joined.
     machine.write("api", "0 absent\n");
     assert!(machine.trial().is_none());

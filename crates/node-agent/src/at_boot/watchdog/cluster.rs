@@ -4,7 +4,8 @@
 //! binary that resolves a name loads libraries of the system, which has crashed it.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Read as _};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +15,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
+use rustix::fs::OFlags;
 use serde::Deserialize;
 
 use super::rules::{Gateway, NodeState};
@@ -28,6 +30,8 @@ const KUBECONFIGS: [&str; 5] = [
     "/var/lib/rancher/rke2/agent/kubelet.kubeconfig",
     "/var/lib/k0s/kubelet.conf",
 ];
+/// Maximum size of a kubeconfig or a certificate. All public authorities together have 0.3 MB.
+const MAX_FILE_BYTES: u64 = 4 << 20;
 const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 /// The flag of an ARP entry whose hardware address is known: `ATF_COM` in arp(7).
 const COMPLETE_ENTRY: u32 = 0x2;
@@ -170,12 +174,22 @@ impl Connection {
     /// absolute symlink, which curl could not follow during the trial in a Pod.
     fn prepare(host: &HostRoot, path: &str) -> anyhow::Result<Self> {
         let read = |path: &str| {
-            let text = host.read_text(path)?;
-            text.with_context(|| format!("{path} is missing"))
+            let mut content = Vec::new();
+            // Opening a FIFO would block without NONBLOCK.
+            host.open_file(path, OFlags::RDONLY | OFlags::NONBLOCK)
+                .map_err(io::Error::from)
+                .and_then(|file| {
+                    File::from(file)
+                        .take(MAX_FILE_BYTES)
+                        .read_to_end(&mut content)
+                })
+                .with_context(|| format!("failed to read {path}"))?;
+            anyhow::Ok(content)
         };
         // The error of the parser would quote the file, and so perhaps the key.
-        let Kubeconfig { clusters, users } = serde_saphyr::from_str(&read(path)?)
+        let Kubeconfig { clusters, users } = serde_saphyr::from_slice_multiple(&read(path)?)
             .ok()
+            .and_then(|documents| documents.into_iter().next())
             .context("the kubeconfig is invalid")?;
         let field = |name: &str| {
             [clusters.first()?, users.first()?]
@@ -189,7 +203,7 @@ impl Connection {
             let content = if let Some(file) = field(name) {
                 // A relative path starts at the directory of the kubeconfig.
                 let file = Path::new(path).with_file_name(file);
-                read(&file.to_string_lossy())?.into_bytes()
+                read(&file.to_string_lossy())?
             } else {
                 field(&format!("{name}-data"))
                     .and_then(|data| BASE64_STANDARD.decode(data).ok())

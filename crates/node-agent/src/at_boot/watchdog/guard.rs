@@ -144,7 +144,9 @@ impl<'a> Guard<'a> {
 
     fn obsolete(&self) -> Option<Reason> {
         let is_withdrawn = match &self.plan.change {
-            Change::Image { active, passive } => {
+            Change::Image {
+                active, passive, ..
+            } => {
                 if Boot::read(self.host).is_ok_and(|boot| boot.state != BootState::Active) {
                     return Some(Reason::OtherSystem);
                 }
@@ -211,6 +213,8 @@ impl<'a> Guard<'a> {
             Change::Image { .. } => {
                 self.grub
                     .fall_back(&self.commands)
+                    // Some variables may be set, and have to be cleared if the node recovers.
+                    .inspect_err(|_| drop(self.grub.note_precaution()))
                     .context("failed to select the previous image")?;
                 self.grub.forget_precaution();
                 // A hook that stays retires in the boot of the previous image.
@@ -321,7 +325,7 @@ impl<'a> Guard<'a> {
     }
 
     /// Records this boot, and returns the number of recorded ones. A node that cannot record its
-    /// boots could crash in a loop, so each counts as its last.
+    /// boots could crash in a loop, so each counts as the last one of an image.
     fn count_boot(&self) -> usize {
         let mut boots = self.notes.read(Note::Boots);
         if !boots.lines().any(|boot| boot == self.boot_id) {

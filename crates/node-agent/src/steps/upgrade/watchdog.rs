@@ -1,6 +1,7 @@
 //! Arms [the rollback watchdog](crate::at_boot::watchdog) for an upgrade, or says why it cannot.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 
 use anyhow::Context as _;
 use api_types::agent::{MOUNTED_AGENT_PATH, NodeRole, WatchdogBlocker};
@@ -151,10 +152,16 @@ fn install(target: &Target<'_>) -> anyhow::Result<Change> {
     let grub = Grub::new(host);
     let agent = fs::read(target.image_root.join(MOUNTED_AGENT_PATH))
         .with_context(|| format!("failed to read {MOUNTED_AGENT_PATH}"))?;
-    grub.with_writable_state(target.commands, || {
-        write_executable(&host.join(BINARY_FOR_IMAGE), &agent)
-            .with_context(|| format!("failed to write {BINARY_FOR_IMAGE}"))
-    })?;
+    let copy = host.join(BINARY_FOR_IMAGE);
+    // The earlier watchdog may still run, and replacing its binary keeps the partition writable.
+    let is_current = fs::read(&copy).is_ok_and(|content| content == agent)
+        && copy.metadata().is_ok_and(|file| file.mode() & 0o100 != 0);
+    if !is_current {
+        grub.with_writable_state(target.commands, || {
+            write_executable(&copy, &agent)
+                .with_context(|| format!("failed to write {BINARY_FOR_IMAGE}"))
+        })?;
+    }
     let id = |slot| {
         let id = grub.image_id(slot).map(|id| id.to_string());
         id.with_context(|| format!("failed to read the {slot} image"))
@@ -162,6 +169,7 @@ fn install(target: &Target<'_>) -> anyhow::Result<Change> {
     Ok(Change::Image {
         active: id(Slot::Active)?,
         passive: id(Slot::Passive)?,
+        boot: host.boot_id()?,
     })
 }
 
