@@ -180,7 +180,7 @@ impl World {
             return;
         };
         *next_poll = now + POLL_SECONDS;
-        for action in process.step(&observation, uptime) {
+        for action in process.step(observation, uptime) {
             if self.perform(name, action).is_break() {
                 return;
             }

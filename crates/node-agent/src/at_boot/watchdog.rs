@@ -113,7 +113,7 @@ pub fn watch(environment: &Environment<'_>) -> anyhow::Result<()> {
     let mut last_error = String::new();
     loop {
         let observation = guard.observe(is_stopping);
-        for action in watchdog.step(&observation, machine.uptime()) {
+        for action in watchdog.step(observation, machine.uptime()) {
             match guard.perform(action) {
                 Ok(ControlFlow::Continue(())) => {}
                 Ok(ControlFlow::Break(())) => return Ok(()),

@@ -127,7 +127,7 @@ impl Plan {
     /// stage hangs, but it waits for the partitions. At a shutdown, the watchdog gets SIGTERM while
     /// they are still mounted. The binary is missing in the recovery system, and after a reset.
     ///
-    /// With SELinux, the shell gives the process the domain of an ordinary service, whatever the
+    /// With `SELinux`, the shell gives the process the domain of an ordinary service, whatever the
     /// label of the binary is.
     pub(crate) fn to_unit(&self) -> String {
         let binary = self.change.binary();

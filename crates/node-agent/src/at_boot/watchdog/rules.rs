@@ -188,7 +188,7 @@ impl Watchdog {
     }
 
     /// Takes one observation, and returns what to do. `now` must not decrease.
-    pub fn step(&mut self, seen: &Observation, now: Uptime) -> Vec<Action> {
+    pub fn step(&mut self, seen: Observation, now: Uptime) -> Vec<Action> {
         if let Some(reason) = seen.obsolete {
             return end(seen, Action::Retire(reason)).collect();
         }
@@ -238,7 +238,7 @@ impl Watchdog {
     }
 
     /// Returns the state that an observation counts as.
-    fn interpret(&self, seen: &Observation) -> NodeState {
+    fn interpret(&self, seen: Observation) -> NodeState {
         let was_verified = matches!(
             self.subject,
             Subject::Image {
@@ -336,7 +336,7 @@ impl Watchdog {
     /// Returns `true` if a fallback that is due has to wait for another writer of the boot
     /// variables. A rollback reboots the node itself, after its drain. If it has not done so after
     /// a grace period, the watchdog takes over.
-    fn must_wait(&mut self, seen: &Observation, now: Uptime) -> bool {
+    fn must_wait(&mut self, seen: Observation, now: Uptime) -> bool {
         if !self.guards_image() {
             return false;
         }
@@ -348,7 +348,7 @@ impl Watchdog {
 
 /// Returns the actions that end the process without a fallback. The precaution goes first, because
 /// nothing would clear it later, and the node would boot its previous image.
-fn end(seen: &Observation, last: Action) -> impl Iterator<Item = Action> {
+fn end(seen: Observation, last: Action) -> impl Iterator<Item = Action> {
     (seen.fallback_owner == Some(FallbackOwner::Watchdog))
         .then_some(Action::ClearPrecaution)
         .into_iter()

@@ -60,7 +60,7 @@ impl Story {
         for &(seen, seconds) in &self.phases {
             let end = now + seconds;
             while now < end {
-                let actions = watchdog.step(&seen, now);
+                let actions = watchdog.step(seen, now);
                 let is_last = actions.iter().any(ends_process);
                 polls.push(Poll { now, seen, actions });
                 if is_last {
