@@ -5,7 +5,7 @@
 //! | `hooks` | installs the cloud configs that act in later boots |
 //! | [`plan`] | tells the watchdog what to guard, in its hook |
 //! | `notes` | what the watchdog remembers across boots, and reports to the steps |
-//! | `configuration` | saves and restores the configuration, and has the state of a NodeOp's change |
+//! | `configuration` | saves and restores the configuration around a NodeOp's change |
 //! | `image_files` | gives the previous image its files in persistent directories back |
 //! | `last_upgrade` | records what the last upgrade has left in the slots |
 //! | `datastore` | decides whether the previous image can read the node's datastore |

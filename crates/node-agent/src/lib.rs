@@ -5,7 +5,7 @@
 //! | module | contents |
 //! | --- | --- |
 //! | [`steps`] | what the nodeop-controller runs in Pods, with one subcommand per container |
-//! | [`at_boot`] | what the node runs by itself, from a copy of this binary that a step has left there |
+//! | [`at_boot`] | what the node runs by itself, from a copy that a step has left there |
 //! | [`host`] | what both know about the node: its files, and those that the agent keeps there |
 //!
 //! `steps` and `at_boot` use `host`, and never each other. Release files, the boot state and the

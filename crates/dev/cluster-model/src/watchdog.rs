@@ -28,7 +28,7 @@ impl World {
     pub(crate) fn awaits_verification(&self, name: &str) -> bool {
         self.is_watchdog_running(name)
             && !self.machines[name].runs_passive
-            && !self.history.nodes[name].was_released
+            && !self.history.nodes[name].image.was_released
             && self.has_pending_verification(name)
     }
 
@@ -57,7 +57,7 @@ impl World {
         })
     }
 
-    /// Does what the boot loader and the watchdog's hook do before the machine starts its next boot.
+    /// Does what the boot loader and the watchdog's hook do at the start of a boot.
     pub(crate) fn prepare_boot(&mut self, name: &str) {
         let is_armed = self.is_change_armed(name);
         let machine = self.machine(name);

@@ -49,7 +49,7 @@ pub enum Change {
         active: String,
         /// The ID of the previous image.
         passive: String,
-        /// The ID of the boot in which it has armed the watchdog. A retry may leave the same images.
+        /// The ID of the boot in which it has run, because a retry may leave the same images.
         boot: String,
     },
     /// The command of a NodeOp.

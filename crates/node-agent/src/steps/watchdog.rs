@@ -1,5 +1,5 @@
-//! What an upgrade and a NodeOp both do with the rollback watchdog. To arm it, they copy this binary
-//! to the node, run a trial from that copy, and write the hook last.
+//! What an upgrade and a NodeOp both do with the rollback watchdog. To arm it, they copy this
+//! binary to the node, run a trial from that copy, and write the hook last.
 
 use std::ffi::OsStr;
 use std::time::Duration;

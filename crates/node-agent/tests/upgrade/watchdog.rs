@@ -371,8 +371,8 @@ fn verify_waits_for_control_plane_network() {
     let lost = "NoNetwork v2; v2 booted, but no gateway answers, although one did with v1.\n\
         next step: If this lasts, the node falls back to v1 automatically. If the gateway was \
         down, retry. Otherwise set spec.image to a working image.";
-    let unchecked = "Upgraded v2\nwarning: The node's watchdog does not run, so its gateway was not \
-        checked. See `journalctl --unit rollback-watchdog` on the node.";
+    let unchecked = "Upgraded v2\nwarning: The node's watchdog does not run, so its gateway was \
+        not checked. See `journalctl --unit rollback-watchdog` on the node.";
     for (network, seconds_until_joined, expected) in [
         ("reachable", 0, (0, "Upgraded v2")),
         ("lost", 0, (1, lost)),

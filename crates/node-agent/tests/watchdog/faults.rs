@@ -134,7 +134,7 @@ mod failures {
         let machine = upgraded("0 absent");
         let images = "$HOST_DIR/run/initramfs/cos-state/cOS";
         let event = format!(
-            "case $now in 180) mv {images} {images}.gone ;; 540) mv {images}.gone {images} ;; esac\n"
+            "case $now in 180) mv {images} {images}.x ;; 540) mv {images}.x {images} ;; esac\n"
         );
         machine.write("event", &event);
         let (_, output) = machine.boot();
@@ -263,8 +263,8 @@ mod persistent_partition {
 mod gateway {
     use super::*;
 
-    /// The machine has no `ip`, and a multipath route or a nexthop object looks like any other route
-    /// in `/proc/net/route`. `cluster.rs` tests that with the lines of a real kernel.
+    /// The machine has no `ip`, and a multipath route or a nexthop object looks like any other
+    /// route in `/proc/net/route`. `cluster.rs` tests that with the lines of a real kernel.
     #[test]
     fn one_answering_gateway_is_enough() {
         let second = "eth0\t00000000\t0200000A\t0003\t0\t0\t0\t00000000\t0\t0\t0\n";

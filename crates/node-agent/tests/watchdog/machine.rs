@@ -503,7 +503,7 @@ impl watchdog::Machine for SystemCalls {
     }
 }
 
-/// The process of the watchdog, which the other tests start, and may kill. By itself it does nothing.
+/// The process of the watchdog, which the other tests start and may kill. Alone, it does nothing.
 #[test]
 fn watchdog_process() {
     let (Ok(command), Ok(root)) = (env::var("WATCHDOG_COMMAND"), env::var("HOST_DIR")) else {

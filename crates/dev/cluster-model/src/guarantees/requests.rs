@@ -223,7 +223,7 @@ impl World {
                 boot_id: machine.boot_id(),
                 version: machine.booted.version().to_owned(),
             });
-            self.history.node(node).was_verified = true;
+            self.history.node(node).image.was_verified = true;
             self.permit_uncordon(node);
         }
     }

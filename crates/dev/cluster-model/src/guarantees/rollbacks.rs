@@ -3,7 +3,7 @@
 use crate::machines::{claimant, is_cordoned};
 use crate::scenario::MAIN;
 use crate::setting::Setting;
-use crate::state::history::{Action, Cordon, entries};
+use crate::state::history::{Action, Cordon, ImageRecord, entries};
 use crate::state::machine::{Power, Subject, System};
 use crate::state::request::NodeResult;
 use crate::store::{Kind, text};
@@ -72,10 +72,11 @@ impl World {
         let has_tried_image = machine.watchdog.as_ref().is_some_and(|watchdog| {
             watchdog.subject == Subject::Image && machine.boot > watchdog.armed_in
         });
-        let is_accepted =
-            record.was_verified || record.was_released || record.uncordoned_by_hand_at.is_some();
+        let is_accepted = record.image.was_verified
+            || record.image.was_released
+            || record.uncordoned_by_hand_at.is_some();
         if has_tried_image && !machine.runs_passive && !is_accepted {
-            self.history.node(name).has_cancelled_fallback = true;
+            self.history.node(name).image.has_cancelled_fallback = true;
             self.check_failed_node_falls_back(name);
         }
     }
@@ -84,8 +85,8 @@ impl World {
     /// may show at the failure or at the cancellation, whichever comes last.
     pub(super) fn check_failed_node_falls_back(&mut self, name: &str) {
         let record = &self.history.nodes[name];
-        if record.has_cancelled_fallback
-            && !record.was_verified
+        if record.image.has_cancelled_fallback
+            && !record.image.was_verified
             && record.cordon == Some(Cordon::MarksFailure)
             && !self.machines[name].runs_passive
         {
@@ -96,10 +97,7 @@ impl World {
 
     /// Records that an upgrade has written an image, about which nothing is known yet.
     pub(crate) fn note_new_image(&mut self, name: &str) {
-        let record = self.history.node(name);
-        record.was_released = false;
-        record.was_verified = false;
-        record.has_cancelled_fallback = false;
+        self.history.node(name).image = ImageRecord::default();
     }
 
     /// Records that a node which runs its new image may keep it.
@@ -108,7 +106,7 @@ impl World {
             && self.has_joined(name)
             && !self.has_pending_verification(name)
         {
-            self.history.node(name).was_released = true;
+            self.history.node(name).image.was_released = true;
         }
     }
 

@@ -130,6 +130,17 @@ pub(crate) enum Cordon {
     MarksFailure,
 }
 
+/// What has happened to a node since an upgrade last wrote its image.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ImageRecord {
+    /// Whether it has joined with that image, and without `pending-verification`.
+    pub(crate) was_released: bool,
+    /// Whether a verification has passed.
+    pub(crate) was_verified: bool,
+    /// Whether the operator has told its watchdog to keep an image that nothing has accepted.
+    pub(crate) has_cancelled_fallback: bool,
+}
+
 /// What is known about one node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeRecord {
@@ -154,13 +165,7 @@ pub(crate) struct NodeRecord {
     pub(crate) uncordoned_by_hand_at: Option<Seconds>,
     /// Whether a status has given a time for its fallback, and nothing has ended that wait since.
     pub(crate) has_announced_fallback: bool,
-    /// Whether it has joined without `pending-verification` since an upgrade last wrote its image.
-    pub(crate) was_released: bool,
-    /// Whether a verification has passed since then.
-    pub(crate) was_verified: bool,
-    /// Whether the operator has told its watchdog to keep an image that it runs unverified, and
-    /// nothing has accepted or replaced that image since.
-    pub(crate) has_cancelled_fallback: bool,
+    pub(crate) image: ImageRecord,
     /// The number of reboots that its watchdog has caused.
     pub(crate) fallbacks: u32,
     pub(crate) boots_of_passive: u32,

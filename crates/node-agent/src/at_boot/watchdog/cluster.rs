@@ -288,7 +288,7 @@ eth0\t0000000A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0
 eth0\t0000090A\t0300000A\t0003\t0\t0\t0\t0000FFFF\t0\t0\t0
 ";
         let expected = [[10, 0, 0, 2], [10, 0, 0, 1]].map(Ipv4Addr::from);
-        assert_eq!(Vec::from_iter(default_gateways(table)), expected);
+        assert_eq!(default_gateways(table).collect::<Vec<_>>(), expected);
     }
 
     #[test]
@@ -299,6 +299,6 @@ eth0\t0000090A\t0300000A\t0003\t0\t0\t0\t0000FFFF\t0\t0\t0
 10.0.0.3         0x1         0x2         02:00:00:00:00:03     *        eth0
 ";
         let expected = [[10, 0, 0, 1], [10, 0, 0, 3]].map(Ipv4Addr::from);
-        assert_eq!(Vec::from_iter(neighbors(table)), expected);
+        assert_eq!(neighbors(table).collect::<Vec<_>>(), expected);
     }
 }

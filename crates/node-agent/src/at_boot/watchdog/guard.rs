@@ -109,7 +109,7 @@ impl<'a> Guard<'a> {
         self.rename_marker(Marker::Restoring, Marker::Restored)
     }
 
-    /// The Node comes first, because another upgrade may start in the seconds that reading it takes.
+    /// The Node comes first, because another upgrade may start while it is being read.
     pub(super) fn observe(&self, is_stopping: bool) -> Observation {
         let Plan { change, probe, .. } = &self.plan;
         let node = Node::read(self.host, &self.commands, &probe.kubeconfig, &probe.node)
