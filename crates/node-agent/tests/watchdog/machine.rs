@@ -157,6 +157,22 @@ eth0\t00000000\t0100000A\t0003\t0\t0\t0\t00000000\t0\t0\t0
 eth0\t0000000A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0
 ";
 
+/// Returns the emulator in which `cargo xtask arm64` runs these tests. The binaries that they start
+/// need it too.
+fn emulator() -> Option<String> {
+    let architecture = env::consts::ARCH.to_uppercase();
+    env::var(format!(
+        "CARGO_TARGET_{architecture}_UNKNOWN_LINUX_GNU_RUNNER"
+    ))
+    .ok()
+}
+
+fn own_binary(path: &Path) -> Command {
+    let mut command = Command::new("/usr/bin/env");
+    command.args(emulator()).arg(path);
+    command
+}
+
 /// The system that is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum System {
@@ -190,10 +206,11 @@ impl Machine {
         machine.write("proc/net/arp", ARP);
         machine.write("proc/net/route", ROUTES);
         // Copying the real binary for each machine would take too long.
+        let emulator = emulator().unwrap_or_default();
         for path in [AGENT_PATH, MOUNTED_AGENT_PATH] {
             machine.write(
                 &format!("image{path}"),
-                &format!("#!/bin/sh\nexec {AGENT} \"$@\"\n"),
+                &format!("#!/bin/sh\nexec {emulator} {AGENT} \"$@\"\n"),
             );
         }
         machine.write("proc/uptime", "9000.00 9000.00\n");
@@ -219,7 +236,7 @@ impl Machine {
 
     /// Runs the watchdog's trial with the real binary.
     pub(crate) fn trial(&self) -> Option<Probe> {
-        let output = Command::new(AGENT)
+        let output = own_binary(Path::new(AGENT))
             .args(["watchdog", "check", "--node=node-1", "--host-root"])
             .arg(self.directory.path())
             .env("PATH", self.path("bin"))
@@ -370,7 +387,7 @@ impl Machine {
     /// Runs a subcommand of the watchdog in a process of its own, and returns its output.
     fn run(&self, command: &str) -> String {
         self.write("console", "");
-        let process = Command::new(env::current_exe().unwrap())
+        let process = own_binary(&env::current_exe().unwrap())
             .args(["--exact", "machine::watchdog_process"])
             .env("WATCHDOG_COMMAND", command)
             .env("HOST_DIR", self.directory.path())
