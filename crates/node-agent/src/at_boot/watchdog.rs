@@ -30,7 +30,7 @@ use guard::Guard;
 pub use machine::{Machine, Wakeup};
 use rules::{POLL_SECONDS, Watchdog};
 
-/// Timeout of each command and each write. It is generous, because the node may be overloaded.
+/// Timeout of each command and each disk write. It is generous, because the node may be overloaded.
 const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The subcommands of `watchdog`.
@@ -58,7 +58,7 @@ pub struct Environment<'a> {
     pub host: HostRoot,
     /// The commands of the node.
     pub commands: Commands,
-    /// The timeout of each command and each write.
+    /// The timeout of each command and each disk write.
     pub timeout: Duration,
     /// The system calls that tests replace.
     pub machine: &'a dyn Machine,

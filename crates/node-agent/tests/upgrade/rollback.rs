@@ -446,7 +446,7 @@ mod automatic {
     #[test]
     fn watchdog_is_told_before_write() {
         let node = upgraded(&[]);
-        node.write("run/rollback-watchdog/watchdog.sh", "");
+        node.write("run/rollback-watchdog/plan.json", "");
         node.0.executable(
             "host/bin/grub-editenv",
             "#!/bin/sh\n[ -e \"$HOST_DIR/run/rollback-watchdog/rollback\" ]\n",

@@ -2,7 +2,7 @@
 //!
 //! This code runs on a system that may be broken in any way, so it trusts nothing to work:
 //!
-//! - Every command and every write has a timeout.
+//! - Every command and every write to a disk has a timeout. Reads, and writes to `/run`, have none.
 //! - What cannot be read has not changed. Otherwise, one I/O error would end the protection.
 //! - A note or a message that cannot be written never stops an action.
 //! - The power may fail between any two changes, so each is synced before the next, and the hook
