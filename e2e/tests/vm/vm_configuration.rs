@@ -72,6 +72,51 @@ async fn bad_configuration_undoes_itself() {
     assert_eq!(kept, content);
 }
 
+/// The guide says which parts of a cloud config the reboot tries. Each part adds an address to the
+/// network card, with a file that systemd-networkd reads only when it starts.
+#[tokio::test(flavor = "multi_thread")]
+async fn later_stages_change_network_only_in_next_boot() {
+    const PARTS: [&str; 4] = ["initramfs", "boot", "network", "write_files"];
+    const DROP_INS: &str = "/etc/systemd/network/10-card.network.d";
+    let started = Fixture::start_with("stages", BootMode::Grub, |_, _| Ok(()));
+    let machine = &started.await.unwrap().machine;
+    for (number, part) in (1..).zip(PARTS) {
+        let path = format!("{DROP_INS}/{part}.conf");
+        let content = format!("[Network]\nAddress=192.0.2.{number}/32\n");
+        let config = if part == "write_files" {
+            json!({part: [{"path": path, "permissions": "0644", "content": content}]})
+        } else {
+            let file = json!({"path": path, "permissions": 0o644, "content": content});
+            json!({"stages": {part: [{"files": [file]}]}})
+        };
+        let write = format!("printf '#cloud-config\\n%s\\n' '{config}' > /oem/91_{part}.yaml");
+        let script = format!("mkdir -p {DROP_INS}; chmod 755 {DROP_INS}; {write}");
+        machine.run(&script).await.unwrap();
+    }
+
+    let times = format!(
+        "booted=$(sed -n 's/^btime //p' /proc/stat)
+        for file in {DROP_INS}/*; do
+            echo \"$file was written after $(($(stat -c %Y $file) - booted)) s\"
+        done
+        for unit in systemd-networkd kubelet cos-setup-boot cos-setup-network; do
+            started=$(systemctl show --value -p InactiveExitTimestampMonotonic $unit)
+            echo \"$unit was started after $((started / 1000000)) s\"
+        done"
+    );
+    let addresses = "ip address | grep -o '192.0.2.[0-9]' | sort | xargs";
+    let mut boots = Vec::new();
+    for _ in 0..2 {
+        machine.reboot().await.unwrap();
+        let wait_for_stages = "systemctl is-system-running --wait || true";
+        machine.run(wait_for_stages).await.unwrap();
+        println!("{}", machine.run(&times).await.unwrap());
+        boots.push(machine.run(addresses).await.unwrap());
+    }
+    let all = "192.0.2.1 192.0.2.2 192.0.2.3 192.0.2.4\n";
+    assert_eq!(boots, ["192.0.2.1\n", all]);
+}
+
 /// Runs the recipe with this cloud config and these changes of its spec.
 async fn roll_out(fixture: &mut Fixture, name: &str, config: &str, changes: Value) -> NodeStatus {
     let client = fixture.machine.client().clone();
