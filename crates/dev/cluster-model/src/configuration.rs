@@ -2,7 +2,7 @@
 //! The module `watchdog` decides when.
 
 use api_types::names::WATCHDOG_CONTAINER;
-use node_agent::at_boot::watchdog::rules::Timeouts;
+use node_agent::at_boot::watchdog::rules::{Gateway, Timeouts};
 use serde_json::Value;
 
 use crate::commands::flag;
@@ -13,6 +13,23 @@ use crate::state::pod::Exit;
 use crate::store::{Object, items, text};
 use crate::world::World;
 
+/// The network namespace of a Pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Network {
+    Host,
+    Pod,
+}
+
+impl Network {
+    pub(crate) fn of(pod: &Object) -> Self {
+        if pod["spec"]["hostNetwork"] == true {
+            Self::Host
+        } else {
+            Self::Pod
+        }
+    }
+}
+
 fn container(pod: &Object) -> Option<&Value> {
     items(&pod["spec"]["initContainers"])
         .iter()
@@ -21,10 +38,10 @@ fn container(pod: &Object) -> Option<&Value> {
 
 impl World {
     /// Returns `true` if the machine's configuration has a change that has this defect.
-    fn has_bad_change(&self, name: &str, defect: Setting) -> bool {
+    pub(crate) fn has_bad_change(&self, name: &str, defect: Setting) -> bool {
         let configuration = &self.machines[name].configuration;
         let changes = match defect {
-            Setting::CommandStopsKubelet => &configuration.on_disk,
+            Setting::CommandStopsKubelet | Setting::CommandStopsPodNetwork => &configuration.on_disk,
             _ => &configuration.booted,
         };
         self.scenario.setting == defect
@@ -38,9 +55,11 @@ impl World {
             && !self.has_bad_change(name, Setting::CommandStopsKubelet)
     }
 
-    pub(crate) fn starts_no_pod(&self, name: &str) -> bool {
+    /// Returns `true` if no Pod with this network starts on the machine.
+    pub(crate) fn starts_no_pod(&self, name: &str, network: Network) -> bool {
         self.suffers_from(name, Setting::ImageStartsNoPod)
             || self.has_bad_change(name, Setting::ChangeStartsNoPod)
+            || network == Network::Pod && self.has_bad_change(name, Setting::CommandStopsPodNetwork)
     }
 
     /// Returns the marker on the machine, if it belongs to the NodeOp that this container names.
@@ -49,13 +68,17 @@ impl World {
         (flag(container, "--owner") == Some(&guard.owner)).then_some(guard.marker)
     }
 
-    /// Returns `true` if this Pod cannot arm the watchdog yet, because another one is armed.
-    pub(crate) fn waits_for_other_watchdog(&self, pod: &Object, name: &str) -> bool {
-        container(pod).is_some_and(|container| {
-            container["args"][1] == "arm"
-                && self.own_marker(name, container).is_none()
-                && self.machines[name].watchdog.is_some()
-        })
+    /// Returns `true` while `node-agent configuration` waits in this Pod.
+    pub(crate) fn is_watchdog_container_waiting(&self, pod: &Object, name: &str) -> bool {
+        let Some(container) = container(pod) else {
+            return false;
+        };
+        let has_watchdog = self.machines[name].watchdog.is_some();
+        match (text(&container["args"][1]), self.own_marker(name, container)) {
+            ("arm", None) => has_watchdog,
+            ("confirm", Some(Marker::Armed)) => self.gateway(name) == Some(Gateway::Lost),
+            _ => false,
+        }
     }
 
     /// Simulates `node-agent configuration`. Returns its exit if it fails.
@@ -65,7 +88,7 @@ impl World {
             init_container: Some(WATCHDOG_CONTAINER),
             ..Exit::new(1, message)
         };
-        let marker = self.own_marker(name, container);
+        let (marker, now) = (self.own_marker(name, container), self.now);
         let machine = self.machine(name);
         let configuration = &mut machine.configuration;
         match (text(&container["args"][1]), marker) {
@@ -81,6 +104,7 @@ impl World {
                     saved: earlier
                         .map_or_else(|| configuration.on_disk.clone(), |guard| guard.saved),
                     boot: machine.boot,
+                    ended_at: None,
                 });
                 let seconds = flag(container, "--seconds")?.parse().unwrap();
                 let timeouts = Timeouts {
@@ -95,7 +119,9 @@ impl World {
             }
             (_, None) => return Some(failure("The change could not be confirmed.")),
             (_, Some(_)) => {
-                configuration.guard.as_mut()?.marker = Marker::Confirmed;
+                let guard = configuration.guard.as_mut()?;
+                guard.marker = Marker::Confirmed;
+                guard.ended_at.get_or_insert(now);
                 self.pods.get_mut(pod.name())?.has_confirmed = true;
             }
         }
@@ -106,10 +132,12 @@ impl World {
     pub(crate) fn restore_configuration(&mut self, name: &str) {
         self.log(format!("{name} restores its configuration"));
         self.check_restore(name);
+        let now = self.now;
         let machine = self.machine(name);
         machine.watchdog = None;
         let guard = machine.configuration.guard.as_mut().unwrap();
         guard.marker = Marker::Restored;
+        guard.ended_at = Some(now);
         machine.configuration.on_disk = guard.saved.clone();
     }
 }

@@ -138,7 +138,7 @@ pub(crate) enum Disturbance {
     Retry,
     /// The machine's owner restarts it, and retries the upgrade once it is back.
     RestartAndRetry,
-    /// Git replaces the upgrade by one with another name and a newer image.
+    /// Git replaces the operation by one with another name, and a newer image or a good change.
     Rename,
     /// Like `Rename`, and the new upgrade waits for its window for longer than the watchdog does.
     RenameInClosedWindow,

@@ -205,6 +205,9 @@ impl World {
                 Some(operation) => self.check_action(Action::Claim, operation, name),
                 None => self.log(format!("{name} is released")),
             }
+            if let Some(operation) = claimant(before) {
+                self.check_release(operation, name);
+            }
         }
     }
 

@@ -1,8 +1,9 @@
 //! Kubelets: run the Pods of their machine, and report them while they can reach the API server.
 
-use api_types::names::{LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT};
+use api_types::names::{LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT, WATCHDOG_CONTAINER};
 use serde_json::{Value, json};
 
+use crate::configuration::Network;
 use crate::machines::is_ready;
 use crate::state::faults::Fault;
 use crate::state::machine::Power;
@@ -162,7 +163,9 @@ impl World {
             }
             _ if pod.is_terminating() => Exit::new(137, ""),
             Run::Running { since } => self.run_container(pod, since)?,
-            Run::Pending { .. } | Run::PullFailing | Run::StartFailing => return self.start(pod),
+            Run::Pending { .. } | Run::PullFailing | Run::StartFailing | Run::Initializing => {
+                return self.start(pod);
+            }
         };
         Some(Run::Ended { at, exit })
     }
@@ -180,11 +183,11 @@ impl World {
         if state.restarts > 0 && !self.is_due(self.machines[&state.node].booted_at + RESTART) {
             return None;
         }
-        if self.starts_no_pod(&state.node) {
+        if self.starts_no_pod(&state.node, Network::of(pod)) {
             return (state.run != Run::StartFailing).then_some(Run::StartFailing);
         }
-        if self.waits_for_other_watchdog(pod, &state.node) {
-            return None;
+        if self.is_watchdog_container_waiting(pod, &state.node) {
+            return (state.run != Run::Initializing).then_some(Run::Initializing);
         }
         // A Pod that has run before stays in the `Running` phase.
         if state.restarts == 0
@@ -277,6 +280,13 @@ impl World {
         let now = self.now;
         for state in self.pods.values_mut().filter(|state| state.node == node) {
             state.is_ready = false;
+            if state.run == Run::Initializing {
+                let exit = Exit {
+                    init_container: Some(WATCHDOG_CONTAINER),
+                    ..Exit::new(255, "")
+                };
+                state.run = Run::Ended { at: now, exit };
+            }
             if let Run::Running { since } = state.run {
                 if state.purpose == Purpose::Workload {
                     state.restarts += 1;

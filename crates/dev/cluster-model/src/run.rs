@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{Instant, sleep_until};
 
+use crate::configuration::Network;
 use crate::disturbance::Moment;
 use crate::scenario::Scenario;
 use crate::server;
@@ -79,7 +80,7 @@ impl World {
         let has_booted_kubelet =
             self.has_kubelet(node) || self.machines[node].configuration.booted.is_empty();
         has_booted_kubelet
-            && !self.starts_no_pod(node)
+            && !self.starts_no_pod(node, Network::Pod)
             && !self.suffers_from(node, Setting::ImageCutsOffApi)
     }
 

@@ -357,8 +357,8 @@ impl Scenario {
             | D::OffForHours
             | D::SetRollback
             | D::RestartAndRetry
-            | D::Rename
             | D::RenameInClosedWindow => self.operation.arms_watchdog(),
+            D::Rename => self.operation.arms_watchdog() || self.operation == Operation::Configure,
             D::RebootPeer => self.operation.arms_watchdog() && self.peer().is_some(),
             // The CRD lets a drain be enabled only if the operation disrupts without it.
             D::RejectReboot | D::DenyHostPid | D::EnableDrain | D::ShrinkWorkloads => {

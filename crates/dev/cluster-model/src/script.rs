@@ -40,7 +40,7 @@ const FOREVER: Seconds = 1_000_000;
 const FOREIGN_FINALIZER: &str = "example.com/hold";
 /// Name of the operation that precedes a [`Operation::Repair`] or a [`Operation::NextUpgrade`].
 const EARLIER: &str = "earlier";
-/// Name of the upgrade after a [`Disturbance::Rename`].
+/// Name of the operation after a [`Disturbance::Rename`].
 const RENAMED: &str = "renamed";
 
 fn closed_window() -> Value {
@@ -407,9 +407,9 @@ impl World {
                 self.script
                     .schedule(D::Retry, self.now + RETRY_AFTER_RESTART);
             }
-            D::Rename => self.rename_upgrade(json!([])),
+            D::Rename => self.rename(json!([])),
             D::RenameInClosedWindow => {
-                self.rename_upgrade(closed_window());
+                self.rename(closed_window());
                 let open = spec(json!({"maintenanceWindows": null}));
                 self.script
                     .undo
@@ -503,12 +503,14 @@ impl World {
         }
     }
 
-    fn rename_upgrade(&mut self, windows: Value) {
+    fn rename(&mut self, windows: Value) {
         let operation = self.scenario.operation;
         let mut manifest = operation.manifest(RENAMED);
-        manifest["spec"]["image"] = json!(operation.newer_image());
+        if operation.is_upgrade() {
+            manifest["spec"]["image"] = json!(operation.newer_image());
+        }
         manifest["spec"]["maintenanceWindows"] = windows;
-        self.create_operation(Kind::NodeOpUpgrade, manifest);
+        self.create_operation(operation.kind(), manifest);
         self.apply(Disturbance::Delete);
     }
 

@@ -70,10 +70,14 @@ pub(crate) enum Setting {
 
     /// The kubelet stops as soon as the command has started.
     CommandStopsKubelet,
+    /// While the files have the command's change, only Pods on the host's network start.
+    CommandStopsPodNetwork,
     /// The kubelet does not start in a boot with the command's change.
     ChangeStopsKubelet,
     /// In a boot with the command's change, the kubelet is Ready, but no container starts.
     ChangeStartsNoPod,
+    /// In a boot with the command's change, a control-plane node is Ready, but has no gateway.
+    ChangeLosesGateway,
 }
 
 impl Setting {
@@ -139,7 +143,11 @@ impl Setting {
     pub(crate) fn is_bad_change(self) -> bool {
         matches!(
             self,
-            Self::CommandStopsKubelet | Self::ChangeStopsKubelet | Self::ChangeStartsNoPod
+            Self::CommandStopsKubelet
+                | Self::CommandStopsPodNetwork
+                | Self::ChangeStopsKubelet
+                | Self::ChangeStartsNoPod
+                | Self::ChangeLosesGateway
         )
     }
 

@@ -77,14 +77,14 @@ pub fn rollback_table(controllers: Controllers, coverage: Coverage) -> Vec<Scena
 }
 
 /// Returns the table for a NodeOp's `fallbackAfterSeconds`: each disturbance at each step from the
-/// command on. With [`Coverage::Rotating`], the changes and the shapes take turns.
+/// command on. With [`Coverage::Rotating`], the changes and the shapes take turns, except for a
+/// deletion and a replacement, which users make precisely when a change is bad.
 pub fn configuration_table(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
     use Disturbance as D;
     use Role::{ControlPlane, Worker};
     let routine = [
         D::PowerCut,
         D::ContainerFails,
-        D::Delete,
         D::DeleteJob,
         D::SecondOperation,
         D::ApiOutage,
@@ -95,15 +95,19 @@ pub fn configuration_table(controllers: Controllers, coverage: Coverage) -> Vec<
     for (shape, role, setting) in [
         (Shape::Pair, Worker, Setting::Basic),
         (Shape::Pair, Worker, Setting::CommandStopsKubelet),
+        (Shape::Pair, Worker, Setting::CommandStopsPodNetwork),
         (Shape::Four, Worker, Setting::ChangeStartsNoPod),
         (Shape::Servers, ControlPlane, Setting::ChangeStopsKubelet),
+        (Shape::Servers, ControlPlane, Setting::ChangeLosesGateway),
         (Shape::Single, ControlPlane, Setting::ChangeStartsNoPod),
     ] {
         let base = Scenario::new(Operation::Configure, shape, role, setting);
         let mut moments = steps(&base, controllers, World::is_over);
         moments.retain(|(moment, _)| matches!(moment, Moment::Step(step) if step.has_drained()));
         for event in events(&base, &moments, coverage) {
-            if coverage == Coverage::Full || routine.contains(&event.disturbance) {
+            if matches!(event.disturbance, D::Delete | D::Rename) {
+                scenarios.push(base.with(&[event]));
+            } else if coverage == Coverage::Full || routine.contains(&event.disturbance) {
                 let key = format!("{:?}", (event.moment, event.disturbance));
                 cells.entry(key).or_default().push(base.with(&[event]));
             }

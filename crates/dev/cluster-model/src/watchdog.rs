@@ -49,7 +49,9 @@ impl World {
     /// Returns `None` for a worker, which is not Ready without a network anyway.
     pub(crate) fn gateway(&self, name: &str) -> Option<Gateway> {
         (self.machines[name].role == Role::ControlPlane).then(|| {
-            if self.suffers_from(name, Setting::ImageLosesGateway) {
+            if self.suffers_from(name, Setting::ImageLosesGateway)
+                || self.has_bad_change(name, Setting::ChangeLosesGateway)
+            {
                 Gateway::Lost
             } else {
                 Gateway::Reachable
@@ -228,6 +230,7 @@ impl World {
         self.history.last_progress = self.now;
         match subject {
             Subject::Configuration => {
+                self.check_reboot_by_watchdog(name);
                 self.restore_configuration(name);
                 self.reboot(name);
             }

@@ -35,6 +35,7 @@ impl World {
                 format!("{node} had been released"),
             );
         }
+        self.check_only_member_down(node);
         self.check_needed(operation, node, "rebooted");
         self.check_kept_pods_are_named(operation, node);
         if self.scenario.is_generated() {

@@ -1,10 +1,16 @@
-//! G12 for a NodeOp with `fallbackAfterSeconds`: a bad change undoes itself, and nothing else does.
+//! G12 for a NodeOp with `fallbackAfterSeconds`: its claim lasts until the change is confirmed or
+//! undone, a bad change undoes itself, and nothing else does. No check reads a message.
 
 use crate::machines::claimant;
-use crate::state::history::entries;
-use crate::state::machine::Power;
-use crate::store::Kind;
+use crate::scenario::MAIN;
+use crate::state::faults::Fault;
+use crate::state::machine::{Marker, Power, Role};
+use crate::time::Seconds;
 use crate::world::World;
+
+/// Time in which a Pod reports that a change is confirmed or undone, even if it has to be replaced.
+/// It is shorter than what a wait has left after the latest restore.
+const MAX_REPORT_DELAY: Seconds = 120;
 
 impl World {
     /// Checks the moment at which a machine restores its configuration.
@@ -12,21 +18,80 @@ impl World {
         let configuration = &self.machines[name].configuration;
         let saved = &configuration.guard.as_ref().unwrap().saved;
         let undone: Vec<String> = configuration.on_disk.difference(saved).cloned().collect();
-        let is_claimed = self
-            .node(name)
-            .is_some_and(|node| claimant(&node).is_some());
-        let is_on = self.machines[name].power == Power::On;
-        if is_on && self.has_joined(name) && !is_claimed {
-            self.violate("G12 restore-of-unclaimed-node", format!("{name} is joined"));
-        }
-        if !self.script.may_fail_a_node {
-            self.violate("G12 needless-restore", format!("{name} has a good change"));
-        }
+        let booted = configuration.booted.clone();
         for operation in undone {
             self.history.work(&operation, name).is_undone = true;
+            let is_cancelled = self.history.request(&operation).deleted_at.is_some()
+                && !booted.contains(&operation);
+            if !is_cancelled && !self.script.may_fail_a_node {
+                self.violate("G12 needless-restore", format!("{name} has a good change"));
+            }
             if self.history.operations[&operation].entry(name)["phase"] == "Completed" {
                 self.violate("G12 restore-after-success", format!("{name} is Completed"));
             }
+        }
+    }
+
+    /// Checks the moment at which the watchdog of a change reboots its machine.
+    pub(crate) fn check_reboot_by_watchdog(&mut self, name: &str) {
+        let is_claimed = self
+            .node(name)
+            .is_some_and(|node| claimant(&node).is_some());
+        if self.has_joined(name) && !is_claimed {
+            self.violate("G12 reboot-of-unclaimed-node", format!("{name} is joined"));
+        }
+        self.check_only_member_down(name);
+    }
+
+    /// Checks that a reboot by the operator or a watchdog does not overlap with another one.
+    pub(super) fn check_only_member_down(&mut self, name: &str) {
+        let boot = self.machines[name].boot;
+        self.history.node(name).last_ended_boot = Some(boot);
+        let is_member = |name: &str| self.machines[name].role == Role::ControlPlane;
+        let other = self.machines.iter().find(|(other, machine)| {
+            *other != name
+                && is_member(other)
+                && matches!(machine.power, Power::Rebooting { .. })
+                && self.history.nodes[*other].last_ended_boot == Some(machine.boot)
+        });
+        if let Some((other, _)) = other.filter(|_| is_member(name)) {
+            let explanation = format!("{name} reboots while {other} does");
+            self.violate("G3 members-reboot-together", explanation);
+        }
+    }
+
+    /// Checks the moment at which the operator removes the claim of this NodeOp.
+    pub(super) fn check_release(&mut self, operation: &str, name: &str) {
+        let machine = &self.machines[name];
+        let guard = machine.configuration.guard.as_ref();
+        let Some(guard) = guard.filter(|guard| guard.owner.ends_with(&format!("@{operation}")))
+        else {
+            return;
+        };
+        let may_time_out = machine.power == Power::Dead
+            || self.has_fault(Fault::QuotaExceeded)
+            || self.has_fault(Fault::InjectedInitFails);
+        if may_time_out {
+            return;
+        }
+        let Some(ended_at) = guard.ended_at else {
+            if self.history.work(operation, name).command_started {
+                let explanation = format!("{name} may still undo its change");
+                self.violate("G12 released-while-unconfirmed", explanation);
+            }
+            return;
+        };
+        // After a confirmation, a NodeOp that still exists also waits for the node's workloads.
+        let awaits_only_report = guard.marker == Marker::Restored
+            || self.history.request(operation).deleted_at.is_some();
+        let since = ended_at
+            .max(machine.booted_at)
+            .max(self.script.last_disturbance)
+            .max(self.faults.last_end(self.now))
+            .max(self.operator_works_since().unwrap_or(self.now));
+        if awaits_only_report && self.now > since + MAX_REPORT_DELAY {
+            let explanation = format!("the change on {name} has ended at {ended_at} s");
+            self.violate("G12 wait-timed-out", explanation);
         }
     }
 
@@ -43,26 +108,19 @@ impl World {
         }
     }
 
-    /// Checks at the end that no node is out of reach, unless a status has said that its change is
-    /// unguarded, or the user has deleted the NodeOp before it could tell.
+    /// Checks at the end that no running machine has the bad change, now or in its next boot.
     pub(super) fn check_bad_changes_are_undone(&mut self) {
-        let operations = self.store.list(Kind::NodeOp);
-        let is_announced = |name: &String| {
-            operations.iter().flat_map(entries).any(|(node, entry)| {
-                let message = entry["message"].as_str().unwrap_or_default();
-                node == name && message.contains("untried")
-            })
-        };
-        let lost = self.machine_names().into_iter().find(|name| {
-            self.scenario.setting.is_bad_change()
-                && self.machines[name].power == Power::On
-                && (!self.has_kubelet(name) || self.starts_no_pod(name))
-                && !is_announced(name)
+        let setting = self.scenario.setting;
+        let is_bad = |operation: &String| self.history.operations[operation].request == MAIN;
+        let lost = self.machines.iter().find(|(name, machine)| {
+            setting.is_bad_change()
+                && machine.power == Power::On
+                && (self.has_bad_change(name, setting)
+                    || machine.configuration.on_disk.iter().any(is_bad))
         });
-        if let Some(name) = lost
-            && !self.history.has_user_deletion
-        {
-            self.violate("G12 bad-change-kept", format!("{name} is out of reach"));
+        if let Some((name, _)) = lost {
+            let explanation = format!("{name} is out of reach, or will be after its next boot");
+            self.violate("G12 bad-change-kept", explanation);
         }
     }
 }

@@ -57,6 +57,12 @@ impl Faults {
         self.0.len() < before
     }
 
+    /// Returns the latest end of a fault up to `now`, or 0.
+    pub(crate) fn last_end(&self, now: Seconds) -> Seconds {
+        let ends = self.0.iter().map(|known| known.2);
+        ends.filter(|end| *end <= now).max().unwrap_or_default()
+    }
+
     pub(crate) fn started_at(&self, fault: Fault) -> Option<Seconds> {
         Some(self.0.iter().find(|known| known.0 == fault)?.1)
     }

@@ -168,6 +168,8 @@ pub(crate) struct NodeRecord {
     pub(crate) image: ImageRecord,
     /// The number of reboots that its watchdog has caused.
     pub(crate) fallbacks: u32,
+    /// The last boot that the operator or the watchdog of a change has ended.
+    pub(crate) last_ended_boot: Option<u32>,
     pub(crate) boots_of_passive: u32,
     /// Whether applications have broken by themselves while it was in service and idle.
     pub(crate) has_earlier_damage: bool,

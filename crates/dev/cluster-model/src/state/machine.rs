@@ -83,6 +83,8 @@ pub(crate) struct Guard {
     pub(crate) saved: BTreeSet<String>,
     /// The boot in which the command has run.
     pub(crate) boot: u32,
+    /// When the change was confirmed or undone.
+    pub(crate) ended_at: Option<Seconds>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

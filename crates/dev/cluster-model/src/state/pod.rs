@@ -43,6 +43,8 @@ pub(crate) enum Run {
     PullFailing,
     /// The container runtime of the node does not work.
     StartFailing,
+    /// The init container of the watchdog is waiting.
+    Initializing,
     Running {
         since: Seconds,
     },
@@ -146,6 +148,13 @@ impl PodState {
             Run::Pending { .. } => ("Pending", waiting("ContainerCreating")),
             Run::PullFailing => ("Pending", waiting("ImagePullBackOff")),
             Run::StartFailing => ("Pending", waiting("CreateContainerError")),
+            Run::Initializing => {
+                return json!({
+                    "phase": "Pending",
+                    "initContainerStatuses": [container(WATCHDOG_CONTAINER, json!({"running": {}}))],
+                    "containerStatuses": [container(main, waiting("PodInitializing"))],
+                });
+            }
             Run::Running { since } => (
                 "Running",
                 json!({"running": {"startedAt": timestamp(*since)}}),
