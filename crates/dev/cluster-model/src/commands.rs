@@ -138,6 +138,7 @@ impl World {
         let duration = match state.purpose {
             Purpose::Workload => return self.run_replica(state.replica?, &state.node, since),
             Purpose::Reboot => return None,
+            Purpose::Resolve => return self.run_resolving_container(pod),
             Purpose::Preflight | Purpose::Verify => 3,
             Purpose::Command if self.scenario.setting == Setting::SlowCommand => 110,
             Purpose::Command => 9,

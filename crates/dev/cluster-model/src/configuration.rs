@@ -41,7 +41,9 @@ impl World {
     pub(crate) fn has_bad_change(&self, name: &str, defect: Setting) -> bool {
         let configuration = &self.machines[name].configuration;
         let changes = match defect {
-            Setting::CommandStopsKubelet | Setting::CommandStopsPodNetwork => &configuration.on_disk,
+            Setting::CommandStopsKubelet | Setting::CommandStopsPodNetwork => {
+                &configuration.on_disk
+            }
             _ => &configuration.booted,
         };
         self.scenario.setting == defect
@@ -68,42 +70,69 @@ impl World {
         (flag(container, "--owner") == Some(&guard.owner)).then_some(guard.marker)
     }
 
-    /// Returns `true` while `node-agent configuration` waits in this Pod.
-    pub(crate) fn is_watchdog_container_waiting(&self, pod: &Object, name: &str) -> bool {
-        let Some(container) = container(pod) else {
-            return false;
-        };
-        let has_watchdog = self.machines[name].watchdog.is_some();
-        match (text(&container["args"][1]), self.own_marker(name, container)) {
-            ("arm", None) => has_watchdog,
+    /// Returns `true` while `node-agent configuration` waits in this container.
+    fn is_waiting(&self, name: &str, container: &Value) -> bool {
+        match (
+            text(&container["args"][1]),
+            self.own_marker(name, container),
+        ) {
+            ("check", None) => self.is_change_unresolved(name),
+            ("arm", None) => self.machines[name].watchdog.is_some(),
             ("confirm", Some(Marker::Armed)) => self.gateway(name) == Some(Gateway::Lost),
-            _ => false,
+            (_, marker) => marker == Some(Marker::Cancelled),
         }
     }
 
-    /// Simulates `node-agent configuration`. Returns its exit if it fails.
+    pub(crate) fn is_change_unresolved(&self, name: &str) -> bool {
+        let guard = self.machines[name].configuration.guard.as_ref();
+        guard.is_some_and(|guard| matches!(guard.marker, Marker::Armed | Marker::Cancelled))
+    }
+
+    /// Returns `true` while the init container of the watchdog waits in this Pod.
+    pub(crate) fn is_watchdog_container_waiting(&self, pod: &Object, name: &str) -> bool {
+        container(pod).is_some_and(|container| self.is_waiting(name, container))
+    }
+
+    /// Runs the init container of the watchdog. Returns its exit if it fails.
     pub(crate) fn run_watchdog_container(&mut self, pod: &Object, name: &str) -> Option<Exit> {
         let container = container(pod)?;
-        let failure = |message| Exit {
+        let exit = self.run_step(name, container)?;
+        if exit.code == 0 && container["args"][1] == "confirm" {
+            self.pods.get_mut(pod.name())?.has_confirmed = true;
+        }
+        (exit.code != 0).then_some(Exit {
             init_container: Some(WATCHDOG_CONTAINER),
-            ..Exit::new(1, message)
-        };
+            ..exit
+        })
+    }
+
+    /// Returns the exit of a Pod that only confirms or cancels a change, once it has finished.
+    pub(crate) fn run_resolving_container(&mut self, pod: &Object) -> Option<Exit> {
+        let name = text(&pod["spec"]["nodeName"]);
+        let container = &pod["spec"]["containers"][0];
+        if self.is_waiting(name, container) {
+            return None;
+        }
+        self.run_step(name, container)
+    }
+
+    /// Simulates `node-agent configuration`. Returns `None` if it has to wait now.
+    fn run_step(&mut self, name: &str, container: &Value) -> Option<Exit> {
         let (marker, now) = (self.own_marker(name, container), self.now);
         let machine = self.machine(name);
         let configuration = &mut machine.configuration;
         match (text(&container["args"][1]), marker) {
-            ("check", _) => {}
-            (_, Some(Marker::Restored)) => return Some(failure("FellBack; It has restored.")),
+            ("check", _) | ("cancel", None) => {}
+            ("cancel", Some(Marker::Restored)) => return Some(Exit::new(0, "It has restored.")),
+            (_, Some(Marker::FellBack)) => return Some(Exit::new(1, "FellBack; It has restored.")),
+            (_, Some(Marker::Restored)) => return Some(Exit::new(1, "It has restored.")),
             ("arm", _) => {
-                let earlier = configuration.guard.take();
-                let earlier =
-                    earlier.filter(|guard| marker.is_some() || guard.boot == machine.boot);
+                let earlier = configuration.guard.take().filter(|_| marker.is_some());
                 configuration.guard = Some(Guard {
                     owner: flag(container, "--owner")?.to_owned(),
                     marker: Marker::Armed,
                     saved: earlier
                         .map_or_else(|| configuration.on_disk.clone(), |guard| guard.saved),
-                    boot: machine.boot,
                     ended_at: None,
                 });
                 let seconds = flag(container, "--seconds")?.parse().unwrap();
@@ -117,26 +146,32 @@ impl World {
                     timeouts,
                 ));
             }
-            (_, None) => return Some(failure("The change could not be confirmed.")),
+            ("cancel", Some(Marker::Confirmed)) => {
+                return Some(Exit::new(1, "It keeps its files."));
+            }
+            ("cancel", Some(_)) => {
+                configuration.guard.as_mut()?.marker = Marker::Cancelled;
+                return None;
+            }
+            (_, None) => return Some(Exit::new(1, "The change could not be confirmed.")),
             (_, Some(_)) => {
                 let guard = configuration.guard.as_mut()?;
                 guard.marker = Marker::Confirmed;
                 guard.ended_at.get_or_insert(now);
-                self.pods.get_mut(pod.name())?.has_confirmed = true;
             }
         }
-        None
+        Some(Exit::new(0, ""))
     }
 
     /// Gives the machine its saved configuration back, and ends its watchdog.
-    pub(crate) fn restore_configuration(&mut self, name: &str) {
+    pub(crate) fn restore_configuration(&mut self, name: &str, marker: Marker) {
         self.log(format!("{name} restores its configuration"));
         self.check_restore(name);
         let now = self.now;
         let machine = self.machine(name);
         machine.watchdog = None;
         let guard = machine.configuration.guard.as_mut().unwrap();
-        guard.marker = Marker::Restored;
+        guard.marker = marker;
         guard.ended_at = Some(now);
         machine.configuration.on_disk = guard.saved.clone();
     }

@@ -43,6 +43,8 @@ impl World {
             Purpose::Preflight
         } else if pod.label(LABEL_REBOOT).is_some() {
             Purpose::Reboot
+        } else if pod["spec"]["containers"][0]["args"][0] == "configuration" {
+            Purpose::Resolve
         } else {
             Purpose::Verify
         };

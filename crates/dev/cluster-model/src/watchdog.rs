@@ -61,7 +61,10 @@ impl World {
 
     /// Does what the boot loader and the watchdog's hook do at the start of a boot.
     pub(crate) fn prepare_boot(&mut self, name: &str) {
-        let is_armed = self.is_change_armed(name);
+        if self.is_change_cancelled(name) {
+            self.restore_configuration(name, Marker::Restored);
+        }
+        let is_armed = self.is_change_unresolved(name);
         let machine = self.machine(name);
         let Some(watchdog) = &mut machine.watchdog else {
             return;
@@ -76,7 +79,7 @@ impl World {
                 if !restores_at_boot(watchdog.boots.len()) {
                     return;
                 }
-                self.restore_configuration(name);
+                self.restore_configuration(name, Marker::FellBack);
             }
             _ => return,
         }
@@ -133,9 +136,9 @@ impl World {
         }
     }
 
-    fn is_change_armed(&self, name: &str) -> bool {
+    fn is_change_cancelled(&self, name: &str) -> bool {
         let guard = self.machines[name].configuration.guard.as_ref();
-        guard.is_some_and(|guard| guard.marker == Marker::Armed)
+        guard.is_some_and(|guard| guard.marker == Marker::Cancelled)
     }
 
     fn observe(&self, name: &str) -> Observation {
@@ -152,7 +155,7 @@ impl World {
                 let claim = node
                     .as_ref()
                     .and_then(|node| node.annotation(ANNOTATION_CLAIMED_BY));
-                let is_withdrawn = !self.is_change_armed(name);
+                let is_withdrawn = !self.is_change_unresolved(name);
                 (
                     claim == Some(owner),
                     is_withdrawn.then_some(Reason::Withdrawn),
@@ -169,6 +172,7 @@ impl World {
             gateway: self.gateway(name),
             obsolete,
             fallback_owner: watchdog.fallback_owner,
+            is_cancelled: self.is_change_cancelled(name),
             // Nobody upgrades a machine of the model by hand.
             is_upgrading: false,
             is_stopping: false,
@@ -209,6 +213,11 @@ impl World {
                 self.undo(name, subject);
                 return ControlFlow::Break(());
             }
+            Action::Restore => {
+                self.history.last_progress = self.now;
+                self.restore_configuration(name, Marker::Restored);
+                return ControlFlow::Break(());
+            }
             Action::Retire(_) => {
                 // Nothing would clear the precaution later.
                 let has_precaution = watchdog.fallback_owner == Some(FallbackOwner::Watchdog);
@@ -231,7 +240,7 @@ impl World {
         match subject {
             Subject::Configuration => {
                 self.check_reboot_by_watchdog(name);
-                self.restore_configuration(name);
+                self.restore_configuration(name, Marker::FellBack);
                 self.reboot(name);
             }
             Subject::Image => {

@@ -5,7 +5,10 @@
 //!
 //! ```text
 //! armed --(confirm)--> confirmed
-//!   \---(watchdog)---> restoring --(next boot)--> restored
+//!   |
+//!   +--(cancel, or the end of the claim)--> cancelled --(watchdog)--> restored
+//!   |                                           |
+//!   +-------------------(timeout)---------------+--> restoring --(next boot)--> restored
 //! ```
 
 use std::ffi::{OsStr, OsString};
@@ -40,6 +43,9 @@ const EXCLUDED: [&str; 5] = [
 pub(crate) enum Marker {
     Armed,
     Confirmed,
+    /// The change has to be undone, without a reboot if the node stays in its cluster.
+    Cancelled,
+    /// The watchdog is undoing the change, and reboots the node.
     Restoring,
     Restored,
 }
@@ -47,6 +53,11 @@ pub(crate) enum Marker {
 impl Marker {
     pub(crate) fn path(self) -> String {
         format!("{MARKER_DIRECTORY}/{self}")
+    }
+
+    /// Returns `true` if the change is confirmed or undone.
+    pub(crate) fn is_final(self) -> bool {
+        matches!(self, Self::Confirmed | Self::Restored)
     }
 
     /// Returns `None` if the node has no marker of this NodeOp. The states are tried in the order

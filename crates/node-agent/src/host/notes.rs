@@ -37,9 +37,9 @@ pub(crate) enum Note {
     PreviousVersion,
     /// The [`Probe`](super::plan::Probe) of a NodeOp, for further Pods of its Job.
     Probe,
-    /// Why a configuration was restored, as a clause about the node.
+    /// Why a configuration was restored with a reboot, as a clause about the node.
     Problem,
-    /// Exists if that restore has failed for some files.
+    /// Exists if the restore has failed for some files.
     Incomplete,
     /// The end of the kubelet's log at the time of the fallback.
     Journal,

@@ -1,9 +1,10 @@
 //! Lets a NodeOp's change of the node's configuration undo itself, unless a Pod confirms it after
 //! the reboot. docs/decisions/watchdog.md has the rules.
 //!
-//! Each step is an init container. `check` runs before the drain. `arm` runs before the command: it
-//! saves the configuration, and starts the rollback watchdog. `confirm` runs after the reboot.
-//! `host::configuration` explains the marker, which lets only one of the two sides act.
+//! `check` runs before the drain. `arm` runs before the command: it saves the configuration, and
+//! starts the rollback watchdog. `confirm` runs after the reboot. `cancel` runs instead if the
+//! NodeOp does not get that far. `host::configuration` explains the marker, by which a change is
+//! never both confirmed and undone.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -39,6 +40,8 @@ const OTHER_WATCHDOG_SECONDS: u32 = 600;
 /// Maximum wait for the reboot of a node that is restoring.
 const REBOOT_SECONDS: u32 = 600;
 const CHECK_SPACE: &str = "Check the space on the persistent partition.";
+const RESTORED: &str = "The node has restored its previous configuration. What the command has \
+    already applied may stay in effect until the next reboot.";
 const WITHOUT_FALLBACK: &str =
     "To change the node without a fallback, remove fallbackAfterSeconds.";
 
@@ -66,20 +69,26 @@ pub enum Step {
     Arm,
     /// Keeps the change, or fails if the node has undone it.
     Confirm,
+    /// Has the watchdog undo the change, and waits for that.
+    Cancel,
 }
 
 /// Runs one step.
 ///
 /// # Errors
 ///
-/// Fails if the node cannot run the watchdog or save its configuration, or has undone the change.
+/// - `check` and `arm` fail if the node cannot run the watchdog or save its configuration, or if the
+///   watchdog of another operation does not end.
+/// - `arm` and `confirm` fail if the node has undone the change.
+/// - `cancel` fails unless the node has all its previous files, and has needed no reboot for that.
 pub fn run(args: &ConfigurationArgs, container: &Container<'_>) -> Result<StepResult, Failure> {
-    match args.step {
-        Step::Check => check(container)?,
-        Step::Arm => arm(args, container)?,
-        Step::Confirm => confirm(args, container)?,
-    }
-    Ok(StepResult::default())
+    let text = match args.step {
+        Step::Check => check(args, container).map(|()| ""),
+        Step::Arm => arm(args, container).map(|()| ""),
+        Step::Confirm => confirm(args, container).map(|()| "The change is confirmed."),
+        Step::Cancel => cancel(args, container),
+    }?;
+    Ok(StepResult::plain(text))
 }
 
 /// Returns `false` if the condition does not hold within these seconds.
@@ -94,7 +103,7 @@ fn wait_until(container: &Container<'_>, seconds: u32, condition: impl Fn() -> b
     condition()
 }
 
-fn check(container: &Container<'_>) -> Result<(), Failure> {
+fn check(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Failure> {
     let host = HostRoot::open(container.host_directory()?)?;
     let is_missing = |command: &&str| {
         !SYSTEM_PATH
@@ -108,10 +117,37 @@ fn check(container: &Container<'_>) -> Result<(), Failure> {
     } else if let Some(command) = COMMANDS.into_iter().find(is_missing) {
         format!("it has no {command}")
     } else {
-        return Ok(());
+        return wait_for_other_change(args, container, &host);
     };
     let cause = format!("The node cannot undo a change, because {cause}.");
     Err(Failure::new(cause, WITHOUT_FALLBACK))
+}
+
+/// A node that was released by force is about to restore its files. A preflight command that saw
+/// them before that could skip the node, which would then be Completed without its change.
+fn wait_for_other_change(
+    args: &ConfigurationArgs,
+    container: &Container<'_>,
+    host: &HostRoot,
+) -> Result<(), Failure> {
+    let is_settled = || {
+        guarded_owner(host)
+            .filter(|owner| *owner != args.owner)
+            .and_then(|owner| Marker::read(host, &owner).ok()?)
+            .is_none_or(Marker::is_final)
+    };
+    if wait_until(container, OTHER_WATCHDOG_SECONDS, is_settled) {
+        return Ok(());
+    }
+    Err(other_watchdog())
+}
+
+/// Returns the NodeOp whose change the node's watchdog guards.
+fn guarded_owner(host: &HostRoot) -> Option<String> {
+    match Plan::read(host).ok()??.change {
+        Change::Configuration { owner } if host.exists(BINARY_FOR_CONFIGURATION) => Some(owner),
+        Change::Configuration { .. } | Change::Image { .. } => None,
+    }
 }
 
 fn arm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Failure> {
@@ -120,8 +156,8 @@ fn arm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Failur
         .with_context(|| format!("failed to read {AGENT_PATH}"))?;
     let (host, commands) = container.enter_host()?;
     match Marker::read(&host, &args.owner)? {
-        Some(Marker::Restoring | Marker::Restored) => {
-            return Err(fell_back(args, container, &host));
+        Some(Marker::Cancelled | Marker::Restoring | Marker::Restored) => {
+            return Err(undone(args, container, &host));
         }
         // An earlier Pod of the Job may have changed the node, so its copy is the one to keep.
         Some(Marker::Armed | Marker::Confirmed) => {}
@@ -162,10 +198,14 @@ fn wait_for_other_watchdog(container: &Container<'_>, host: &HostRoot) -> Result
         hooks::remove(host, HOOK);
         return Ok(());
     }
-    Err(Failure::new(
-        format!("The watchdog of another operation is still armed, in {hook}."),
+    Err(other_watchdog())
+}
+
+fn other_watchdog() -> Failure {
+    Failure::new(
+        format!("The watchdog of another operation is still armed, in /{OEM}/{HOOK}."),
         "Finish or undo that operation, or remove that file to give up its fallback.",
-    ))
+    )
 }
 
 /// Copies the binary `agent` to the node, and runs the watchdog's trial from there.
@@ -207,18 +247,11 @@ fn save(
     commands: &Commands,
     probe: &Probe,
 ) -> anyhow::Result<()> {
-    let notes = Notes::for_configuration(host);
     let directory = host.join(DIRECTORY);
-    // If an earlier NodeOp has failed or was replaced before its reboot, the files have its untried
-    // change. Its copy is the configuration that is known to work.
-    let has_working_copy =
-        host.exists(SAVED) && notes.read(Note::Boots).trim() == host.boot_id()?;
-    if !has_working_copy {
-        notes.clear()?;
-        DirBuilder::new().mode(0o700).create(&directory)?;
-        fs::create_dir(host.join(MARKER_DIRECTORY))?;
-        configuration::save(host, commands)?;
-    }
+    Notes::for_configuration(host).clear()?;
+    DirBuilder::new().mode(0o700).create(&directory)?;
+    fs::create_dir(host.join(MARKER_DIRECTORY))?;
+    configuration::save(host, commands)?;
     fs::write(
         directory.join(Note::Probe.to_string()),
         serde_json::to_vec(probe)?,
@@ -254,10 +287,10 @@ fn start(
     fs::create_dir_all(host.join(RUNTIME_DIRECTORY))?;
     write_atomically(&host.join(RUNNING_PLAN), plan.to_json().as_bytes())?;
     fs::write(host.join(UNIT_DIRECTORY).join(UNIT), plan.to_unit())?;
+    commands.run("systemctl", &[&"daemon-reload"])?;
     // A hook that has survived a power failure needs its binary and the whole copy.
     container.sync(host);
     hooks::install(host, HOOK, &plan.to_hook())?;
-    commands.run("systemctl", &[&"daemon-reload"])?;
     commands.run("systemctl", &[&"restart", &UNIT])
 }
 
@@ -269,17 +302,13 @@ fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Fa
     let may_confirm = (0..=args.seconds / 30)
         .any(|_| !is_armed() || wait_for_gateway(container, &host) != GatewayCheck::Lost);
     if may_confirm && is_armed() {
-        let [armed, confirmed] = [Marker::Armed, Marker::Confirmed].map(Marker::path);
-        // If the watchdog has been faster, the marker says so below.
-        if let Err(error) = fs::rename(host.join(&armed), host.join(&confirmed)) {
-            let line = format!("failed to rename {armed}: {error}");
-            container.commands.log(&line);
-        }
-        container.kernel.sync(&host.join(MARKER_DIRECTORY));
+        rename_marker(container, &host, Marker::Confirmed);
     }
     match marker()? {
         Some(Marker::Confirmed) => Ok(()),
-        Some(Marker::Restoring | Marker::Restored) => Err(fell_back(args, container, &host)),
+        Some(Marker::Cancelled | Marker::Restoring | Marker::Restored) => {
+            Err(undone(args, container, &host))
+        }
         Some(Marker::Armed) | None => Err(Failure::new(
             format!("The change could not be confirmed in {MARKER_DIRECTORY}."),
             "Check on the node whether it has the change, and whether its gateway answers.",
@@ -287,28 +316,96 @@ fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Fa
     }
 }
 
-/// Reports a restore, but not before its reboot. The node's result would let the next control-plane
-/// node start.
-fn fell_back(args: &ConfigurationArgs, container: &Container<'_>, host: &HostRoot) -> Failure {
-    wait_until(container, REBOOT_SECONDS, || {
-        Marker::read(host, &args.owner).is_ok_and(|marker| marker != Some(Marker::Restoring))
-    });
+/// Returns what has become of the change.
+fn cancel(args: &ConfigurationArgs, container: &Container<'_>) -> Result<&'static str, Failure> {
+    let host = HostRoot::open(container.host_directory()?)?;
+    let marker = || Marker::read(&host, &args.owner);
+    let is_guarded = guarded_owner(&host).as_ref() == Some(&args.owner);
+    if is_guarded && marker()? == Some(Marker::Armed) {
+        rename_marker(container, &host, Marker::Cancelled);
+    }
+    match marker()? {
+        None => Ok("The command has not run."),
+        Some(Marker::Cancelled | Marker::Restoring | Marker::Restored) => {
+            wait_for_restore(args, container, &host).map(|()| RESTORED)
+        }
+        Some(Marker::Armed) if is_guarded => Err(Failure::new(
+            format!("The change could not be cancelled in {MARKER_DIRECTORY}."),
+            "Check on the node whether it has the change.",
+        )),
+        Some(Marker::Armed | Marker::Confirmed) => Err(Failure::new(
+            "The node keeps its files, because its watchdog has ended.",
+            "Check the change on the node before its next reboot.",
+        )),
+    }
+}
+
+/// Renames the marker `armed`. If the watchdog has been faster, the marker says so afterwards.
+fn rename_marker(container: &Container<'_>, host: &HostRoot, to: Marker) {
+    let armed = Marker::Armed.path();
+    if let Err(error) = fs::rename(host.join(&armed), host.join(&to.path())) {
+        let line = format!("failed to rename {armed}: {error}");
+        container.commands.log(&line);
+    }
+    container.kernel.sync(&host.join(MARKER_DIRECTORY));
+}
+
+/// Reports a restore to a step that has expected the change.
+fn undone(args: &ConfigurationArgs, container: &Container<'_>, host: &HostRoot) -> Failure {
+    wait_for_restore(args, container, host)
+        .err()
+        .unwrap_or_else(|| {
+            let cause =
+                format!("The NodeOp had cancelled the change or lost its claim. {RESTORED}");
+            Failure::new(cause, "To apply the change, create the NodeOp again.")
+        })
+}
+
+/// Waits until the watchdog has restored the configuration. If it also reboots, that ends this
+/// wait, because a result before the reboot would let the next control-plane node start.
+///
+/// Fails if the restore has needed a reboot, is incomplete, or has not ended.
+fn wait_for_restore(
+    args: &ConfigurationArgs,
+    container: &Container<'_>,
+    host: &HostRoot,
+) -> Result<(), Failure> {
+    let is_restored = || matches!(Marker::read(host, &args.owner), Ok(Some(Marker::Restored)));
+    // A node without its gateway takes twice the timeout, and then reboots.
+    let seconds = args
+        .seconds
+        .saturating_mul(2)
+        .saturating_add(REBOOT_SECONDS);
+    if !wait_until(container, seconds, is_restored) {
+        return Err(Failure::new(
+            format!("The node has not restored its configuration from {SAVED}."),
+            &format!("Read the log of the unit {UNIT} on the node."),
+        ));
+    }
     let notes = Notes::for_configuration(host);
-    let problem = notes.quote(Note::Problem);
-    let restored = match notes.find(Note::Incomplete) {
-        Some(_) => "could restore only a part of its previous one",
-        None => "has restored its previous one",
+    let (restored, next_step) = match notes.find(Note::Incomplete) {
+        Some(_) => (
+            "could restore only a part of its previous configuration",
+            format!("Restore the rest from {SAVED} first: a retry replaces this only good copy."),
+        ),
+        None if notes.find(Note::Problem).is_none() => return Ok(()),
+        None => (
+            "has restored its previous configuration",
+            "Correct the change, and replace the NodeOp.".to_owned(),
+        ),
     };
+    if notes.find(Note::Problem).is_none() {
+        return Err(Failure::new(format!("The node {restored}."), &next_step));
+    }
     let log = notes
         .find(Note::Journal)
         .map(|path| format!(", and its log is in {path}"))
         .unwrap_or_default();
     let cause = format!(
-        "The node {problem} with its new configuration, and {restored}. The rejected files are in \
-         {REJECTED}{log}."
+        "The node {} with the change, and {restored}. The rejected files are in {REJECTED}{log}.",
+        notes.quote(Note::Problem)
     );
-    let next_step = "Correct the change, and replace the NodeOp.";
-    StepResult::new(UpgradeCode::FellBack, cause)
-        .with_next_step(next_step)
-        .into()
+    Err(StepResult::new(UpgradeCode::FellBack, cause)
+        .with_next_step(&next_step)
+        .into())
 }

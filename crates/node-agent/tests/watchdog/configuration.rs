@@ -125,15 +125,153 @@ fn time_counts_from_last_join_in_boot_of_command() {
 
 #[test]
 #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
-fn joined_node_without_claim_keeps_change() {
+fn joined_node_without_claim_restores_without_reboot() {
     // The annotation of an upgrade does not concern this watchdog.
     for api in ["0 joined, 300 absent", "0 unverified"] {
+        // With another operation's reboot, that of a server without a gateway would cost the quorum.
+        for has_gateway in [true, false] {
+            let machine = changed(api);
+            if !has_gateway {
+                machine.write("proc/net/arp", "");
+            }
+            machine.boot();
+            assert_eq!(machine.rebooted_at(), None);
+            assert!(!has_change(&machine));
+            assert_has_ended(&machine);
+            let message = machine.step("confirm", OWNER).unwrap_err();
+            assert!(message.contains("lost its claim"), "{message}");
+        }
+    }
+}
+
+/// Runs the step `cancel` while the watchdog does not run, so that the step gives up.
+fn cancel(machine: &Machine) {
+    let message = machine.step("cancel", OWNER).unwrap_err();
+    assert!(message.contains("has not restored"), "{message}");
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn cancelled_change_is_restored_without_reboot() {
+    // The second node is briefly not Ready.
+    for api in ["0 claimed", "0 starting, 9300 claimed"] {
         let machine = changed(api);
+        cancel(&machine);
+        machine.watch();
+        assert_eq!(machine.rebooted_at(), None);
+        assert!(!has_change(&machine));
+        assert_has_ended(&machine);
+        assert_eq!(machine.step("cancel", OWNER), Ok(()));
+        for step in ["arm", "confirm"] {
+            assert!(machine.step(step, OWNER).is_err());
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn cancelled_change_reboots_node_without_cluster_or_gateway() {
+    for (api, arp) in [("0 absent", None), ("0 claimed", Some(""))] {
+        let machine = changed(api);
+        if let Some(arp) = arp {
+            machine.write("proc/net/arp", arp);
+        }
+        cancel(&machine);
+        machine.watch();
+        assert!(machine.rebooted_at() >= Some(9000 + LIMIT));
+        // The next control-plane node must not start before this one is back.
+        cancel(&machine);
+        machine.boot();
+        assert!(!has_change(&machine));
+        let message = machine.step("cancel", OWNER).unwrap_err();
+        assert!(message.starts_with("FellBack; "), "{message}");
+    }
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn cancellation_leaves_other_files_alone() {
+    let machine = changed("0 claimed");
+    assert_eq!(machine.step("cancel", "default/other@2"), Ok(()));
+    // The documented way to keep a change.
+    fs::remove_file(machine.path(CONFIG)).unwrap();
+    let message = machine.step("cancel", OWNER).unwrap_err();
+    assert!(message.contains("keeps its files"), "{message}");
+    machine.write("api", "0 joined\n");
+    machine.watch();
+    machine.boot();
+    assert!(has_change(&machine));
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn power_cut_at_each_write_after_cancellation_ends_restored() {
+    for cut in 1.. {
+        let machine = changed("0 claimed");
+        cancel(&machine);
+        machine.write("cut", &format!("{cut}\n"));
+        machine.watch();
+        let was_cut = machine.read("cut").trim() == "0";
+        fs::remove_file(machine.path("cut")).unwrap();
         machine.boot();
         assert_eq!(machine.rebooted_at(), None);
-        assert!(has_change(&machine));
+        assert!(!has_change(&machine), "{cut}");
         assert_has_ended(&machine);
+        if !was_cut {
+            assert_eq!(cut - 1, 10);
+            break;
+        }
     }
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn incomplete_restore_keeps_its_copy() {
+    for api in ["0 absent", "0 joined"] {
+        let machine = changed(api);
+        machine.break_command("rsync", "case $* in *etc-rancher*) exit 11 ;; esac");
+        machine.boot();
+        machine.boot();
+        assert!(!machine.path(CONFIG).exists());
+        assert_eq!(machine.read(&format!("{KEPT}/saved/{SETTING}")), "good");
+        for step in ["confirm", "cancel"] {
+            let message = machine.step(step, OWNER).unwrap_err();
+            assert!(message.contains("only a part"), "{message}");
+            assert!(message.contains("a retry replaces"), "{message}");
+        }
+    }
+}
+
+/// A guarded command fails. Later in that boot, another NodeOp rotates the token.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn earlier_copy_undoes_no_later_work() {
+    for is_hook_removed in [false, true] {
+        let machine = changed("0 joined");
+        if is_hook_removed {
+            fs::remove_file(machine.path(CONFIG)).unwrap();
+        }
+        machine.watch();
+        machine.write(SETTING, "new token");
+        assert_eq!(machine.step("arm", "default/next@2"), Ok(()));
+        machine.write(SETTING, "typo");
+        machine.write("api", "0 absent\n");
+        machine.boot();
+        assert_eq!(machine.read(SETTING), "new token");
+    }
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn preflight_waits_for_restore_of_released_node() {
+    let machine = changed("0 joined");
+    machine.write("etc/kairos-release", "KAIROS_VERSION=v1\n");
+    machine.write("usr/bin/sh", "");
+    let message = machine.step("check", "default/next@2").unwrap_err();
+    assert!(message.contains("still armed"), "{message}");
+    assert_eq!(machine.read("waited").lines().count() * 5, 600);
+    machine.watch();
+    assert_eq!(machine.step("check", "default/next@2"), Ok(()));
 }
 
 #[test]

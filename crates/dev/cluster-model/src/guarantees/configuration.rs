@@ -82,14 +82,16 @@ impl World {
             return;
         };
         // After a confirmation, a NodeOp that still exists also waits for the node's workloads.
-        let awaits_only_report = guard.marker == Marker::Restored
+        let awaits_only_report = guard.marker != Marker::Confirmed
             || self.history.request(operation).deleted_at.is_some();
         let since = ended_at
             .max(machine.booted_at)
             .max(self.script.last_disturbance)
             .max(self.faults.last_end(self.now))
             .max(self.operator_works_since().unwrap_or(self.now));
-        if awaits_only_report && self.now > since + MAX_REPORT_DELAY {
+        // The Job waits for a Pod that is rejected.
+        let is_rejected = self.has_fault(Fault::HostPidDenied);
+        if awaits_only_report && !is_rejected && self.now > since + MAX_REPORT_DELAY {
             let explanation = format!("the change on {name} has ended at {ended_at} s");
             self.violate("G12 wait-timed-out", explanation);
         }

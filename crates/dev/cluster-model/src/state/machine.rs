@@ -81,8 +81,6 @@ pub(crate) struct Guard {
     pub(crate) owner: String,
     pub(crate) marker: Marker,
     pub(crate) saved: BTreeSet<String>,
-    /// The boot in which the command has run.
-    pub(crate) boot: u32,
     /// When the change was confirmed or undone.
     pub(crate) ended_at: Option<Seconds>,
 }
@@ -91,7 +89,11 @@ pub(crate) struct Guard {
 pub(crate) enum Marker {
     Armed,
     Confirmed,
+    Cancelled,
+    /// The node has undone the change without a reboot.
     Restored,
+    /// The node has undone the change with a reboot.
+    FellBack,
 }
 
 /// What a watchdog would undo.

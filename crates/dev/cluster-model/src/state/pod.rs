@@ -13,6 +13,8 @@ pub(crate) enum Purpose {
     Command,
     Reboot,
     Verify,
+    /// It confirms or cancels a change.
+    Resolve,
 }
 
 /// How a container ended.

@@ -94,19 +94,17 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// Restores a configuration early in the boot: once more after a fallback, because a stage may
-    /// have been writing or the power may have failed, and after too many boots.
+    /// Restores a configuration early in the boot: after too many boots, after a cancellation, and
+    /// once more after a fallback, because a stage may have been writing or the power may have
+    /// failed.
     pub(super) fn restore_at_boot(&self) -> anyhow::Result<()> {
         if self.obsolete().is_none() && restores_at_boot(self.count_boot()) {
             self.begin_restore(Problem::Restarted)?;
         }
-        if !self.host.exists(&Marker::Restoring.path()) {
-            return Ok(());
-        }
-        if self.restore().is_err() {
-            self.write_note(Note::Incomplete, "");
-        }
-        self.rename_marker(Marker::Restoring, Marker::Restored)
+        [Marker::Cancelled, Marker::Restoring]
+            .into_iter()
+            .find(|marker| self.has(*marker))
+            .map_or(Ok(()), |marker| self.finish_restore(marker))
     }
 
     /// The Node comes first, because another upgrade may start while it is being read.
@@ -137,6 +135,7 @@ impl<'a> Guard<'a> {
             gateway,
             obsolete: self.obsolete(),
             fallback_owner,
+            is_cancelled: self.has(Marker::Cancelled),
             is_upgrading: self.grub.is_being_upgraded(),
             is_stopping,
         }
@@ -153,12 +152,18 @@ impl<'a> Guard<'a> {
                 self.has_other_image(Slot::Active, active)
                     || self.has_other_image(Slot::Passive, passive)
             }
-            Change::Configuration { owner } => matches!(
-                Marker::read(self.host, owner),
-                Ok(None | Some(Marker::Confirmed | Marker::Restored))
-            ),
+            Change::Configuration { owner } => Marker::read(self.host, owner)
+                .is_ok_and(|marker| marker.is_none_or(Marker::is_final)),
         };
         (is_withdrawn || !self.may_own_hook(OEM)).then_some(Reason::Withdrawn)
+    }
+
+    /// Returns `true` if the plan is that of a NodeOp, whose change is known to be in this state.
+    fn has(&self, marker: Marker) -> bool {
+        let Change::Configuration { owner } = &self.plan.change else {
+            return false;
+        };
+        Marker::read(self.host, owner).is_ok_and(|found| found == Some(marker))
     }
 
     fn has_other_image(&self, slot: Slot, id: &str) -> bool {
@@ -201,6 +206,7 @@ impl<'a> Guard<'a> {
                 self.write_note(Note::Boots, &self.other_boots());
             }
             Action::FallBack(problem) => return self.fall_back(problem).map(ControlFlow::Break),
+            Action::Restore => return self.restore_without_reboot().map(ControlFlow::Break),
             Action::Retire(reason) => return self.retire(reason).map(ControlFlow::Break),
             Action::Exit => return Ok(ControlFlow::Break(())),
         }
@@ -238,27 +244,29 @@ impl<'a> Guard<'a> {
         Ok(())
     }
 
+    /// Fails if a Pod has confirmed the change since the last observation.
+    fn restore_without_reboot(&self) -> anyhow::Result<()> {
+        self.decide(Marker::Cancelled)?;
+        self.print("the NodeOp has ended, so this node restores its previous configuration");
+        self.finish_restore(Marker::Cancelled)?;
+        self.retire(Reason::Withdrawn)
+    }
+
     fn retire(&self, reason: Reason) -> anyhow::Result<()> {
-        match &self.plan.change {
+        if matches!(self.plan.change, Change::Image { .. }) {
             // If there is still one, a rollback or a later upgrade has taken its variables over.
-            Change::Image { .. } => self.grub.forget_precaution(),
-            // In the boot of the command, the next NodeOp still needs the copy, which is the
-            // configuration that the node has booted with.
-            Change::Configuration { owner }
-                if !self.is_boot_of_command()
-                    && matches!(Marker::read(self.host, owner), Ok(Some(_))) =>
-            {
-                let remove = |saved: &Path| unless_missing(fs::remove_dir_all(saved));
-                self.tolerate(self.change(configuration::SAVED, remove));
-            }
-            Change::Configuration { .. } => {}
+            self.grub.forget_precaution();
+        }
+        // In any other case, the copy may be the only good configuration that is left.
+        if self.has(Marker::Confirmed)
+            || self.has(Marker::Restored) && self.notes.find(Note::Incomplete).is_none()
+        {
+            let remove = |saved: &Path| unless_missing(fs::remove_dir_all(saved));
+            self.tolerate(self.change(configuration::SAVED, remove));
         }
         self.remove_hooks()?;
         self.print(match reason {
             Reason::Verified => "the node has joined its cluster, and is verified",
-            Reason::Released => {
-                "the node keeps its configuration, because the NodeOp has released it"
-            }
             Reason::OtherSystem => {
                 "the node does not run the system that this watchdog was armed for"
             }
@@ -283,13 +291,29 @@ impl<'a> Guard<'a> {
         remove(OEM)
     }
 
-    /// Decides to restore. Fails if a Pod has confirmed the change since the last observation.
+    /// Decides to restore and reboot. Fails if a Pod has confirmed the change since the last
+    /// observation.
     fn begin_restore(&self, problem: Problem) -> anyhow::Result<()> {
         if self.host.exists(&Marker::Restoring.path()) {
             return Ok(());
         }
         self.write_note(Note::Problem, &format!("{problem}\n"));
-        self.rename_marker(Marker::Armed, Marker::Restoring)
+        self.decide(Marker::Restoring)
+    }
+
+    /// Gives the marker this name, unless the change is confirmed or restored.
+    fn decide(&self, to: Marker) -> anyhow::Result<()> {
+        let from = [Marker::Cancelled, Marker::Restoring]
+            .into_iter()
+            .find(|marker| self.has(*marker));
+        self.rename_marker(from.unwrap_or(Marker::Armed), to)
+    }
+
+    fn finish_restore(&self, from: Marker) -> anyhow::Result<()> {
+        if self.restore().is_err() {
+            self.write_note(Note::Incomplete, "");
+        }
+        self.rename_marker(from, Marker::Restored)
     }
 
     fn rename_marker(&self, from: Marker, to: Marker) -> anyhow::Result<()> {

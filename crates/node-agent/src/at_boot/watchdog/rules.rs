@@ -12,6 +12,9 @@
 //! | is Ready, and waits for its verification | undoes the change 30 minutes after it has joined |
 //! | is Ready and verified | ends once the node has been Ready for 5 minutes |
 //!
+//! A NodeOp's change is verified by a Pod that confirms it. If it is cancelled instead, or the node
+//! loses the NodeOp's claim, a node that has joined restores its files at once, without a reboot.
+//!
 //! Suppose that the API server is down from minute 20 to minute 40, and that the node is Ready at
 //! minute 41. At minute 40 it is overdue, but the API server has only just begun to say so. Without
 //! the grace period, a good image would fall back.
@@ -78,6 +81,8 @@ pub struct Observation {
     /// Who has set the boot variables that select the previous image, in this boot. `None` also if
     /// a later upgrade has taken them over.
     pub fallback_owner: Option<FallbackOwner>,
+    /// `true` if a Pod has cancelled a NodeOp's change.
+    pub is_cancelled: bool,
     /// `true` while an administrator upgrades the node by hand.
     pub is_upgrading: bool,
     /// `true` once systemd has asked the watchdog to stop, as it does at a shutdown.
@@ -103,8 +108,6 @@ pub enum Problem {
 pub enum Reason {
     /// The node works with its new image.
     Verified,
-    /// The NodeOp no longer claims the node, which has joined.
-    Released,
     /// The node has not booted the image of the upgrade.
     OtherSystem,
     /// The hook is gone, the change is confirmed or restored, or the slots hold other images.
@@ -132,6 +135,8 @@ pub enum Action {
     ForgetBoot,
     /// Undoes the change, reboots, and ends the process.
     FallBack(Problem),
+    /// Undoes a NodeOp's change without a reboot, removes the hooks, and ends the process.
+    Restore,
     /// Removes the hooks, and ends the process.
     Retire(Reason),
     /// Ends the process. The hook starts it again in the next boot.
@@ -141,7 +146,7 @@ pub enum Action {
 /// What becomes of the change at an uptime, unless the node's state changes first.
 #[derive(Clone, Copy, Debug)]
 enum Deadline {
-    Keep(Uptime, Reason),
+    Keep(Uptime),
     Undo(Uptime, Problem),
 }
 
@@ -192,13 +197,16 @@ impl Watchdog {
         if let Some(reason) = seen.obsolete {
             return end(seen, Action::Retire(reason)).collect();
         }
+        if self.restores_without_reboot(seen) {
+            return vec![Action::Restore];
+        }
         let node = self.interpret(seen);
         self.remember(node, seen.gateway, now);
 
         let mut actions = Vec::from_iter(self.record(node));
         match self.deadline(node) {
-            Some(Deadline::Keep(due, reason)) if now >= due => {
-                actions.extend(end(seen, Action::Retire(reason)));
+            Some(Deadline::Keep(due)) if now >= due => {
+                actions.extend(end(seen, Action::Retire(Reason::Verified)));
                 return actions;
             }
             Some(Deadline::Undo(due, problem)) if now < due => {
@@ -235,6 +243,17 @@ impl Watchdog {
 
     fn guards_image(&self) -> bool {
         matches!(self.subject, Subject::Image { .. })
+    }
+
+    /// Only the claim keeps another control-plane node from rebooting at the same time. So a node
+    /// without it does not reboot, even if that is what would bring its gateway back.
+    fn restores_without_reboot(&self, seen: Observation) -> bool {
+        !self.guards_image()
+            && match seen.node {
+                NodeState::Released => true,
+                NodeState::Pending => seen.is_cancelled && seen.gateway != Some(Gateway::Lost),
+                NodeState::NoResponse | NodeState::NotJoined => false,
+            }
     }
 
     /// Returns the state that an observation counts as.
@@ -316,11 +335,9 @@ impl Watchdog {
                 let due = (self.last_away + grace).clamp(timeout, timeout + verify);
                 Deadline::Undo(due, Problem::NotVerified)
             }
-            NodeState::Released if self.guards_image() => {
-                let due = self.last_away.max(self.last_without_gateway) + grace;
-                Deadline::Keep(due, Reason::Verified)
+            NodeState::Released => {
+                Deadline::Keep(self.last_away.max(self.last_without_gateway) + grace)
             }
-            NodeState::Released => Deadline::Keep(0, Reason::Released),
         })
     }
 

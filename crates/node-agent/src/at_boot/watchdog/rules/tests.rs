@@ -47,7 +47,7 @@ impl Poll {
 fn ends_process(action: &Action) -> bool {
     matches!(
         action,
-        Action::FallBack(_) | Action::Retire(_) | Action::Exit
+        Action::FallBack(_) | Action::Restore | Action::Retire(_) | Action::Exit
     )
 }
 
@@ -115,6 +115,7 @@ fn undisturbed(states: &[NodeState]) -> impl Strategy<Value = Observation> + use
             gateway,
             obsolete: None,
             fallback_owner,
+            is_cancelled: false,
             is_upgrading: false,
             is_stopping: false,
         },
@@ -140,6 +141,10 @@ fn any_observation() -> impl Strategy<Value = Observation> {
         },
         4 | 5 => Observation {
             fallback_owner: Some(FallbackOwner::Rollback),
+            ..seen
+        },
+        6 | 7 => Observation {
+            is_cancelled: true,
             ..seen
         },
         _ => seen,
@@ -247,6 +252,22 @@ proptest! {
         let cycle = story.phases.iter().copied().cycle();
         story.phases = cycle.take(usize::try_from(FOREVER / 10).unwrap()).collect();
         prop_assert!(story.play().pop().unwrap().problem().is_some());
+    }
+
+    /// The node never keeps an unconfirmed change, and never reboots while it is Ready and unclaimed.
+    #[test]
+    fn only_cancelled_or_unclaimed_change_is_undone_without_reboot(
+        story in story(any_observation()),
+    ) {
+        let is_image = matches!(story.subject, Subject::Image { .. });
+        for Poll { seen, actions, .. } in story.play() {
+            let has_gateway = seen.gateway != Some(Gateway::Lost);
+            let is_due = !is_image
+                && seen.obsolete.is_none()
+                && (seen.node == Released || seen.node == Pending && seen.is_cancelled && has_gateway);
+            prop_assert_eq!(actions == [Action::Restore], is_due);
+            prop_assert!(is_image || !actions.contains(&Action::Retire(Reason::Verified)));
+        }
     }
 
     #[test]
