@@ -302,7 +302,7 @@ spec:
          maxItems: 10000
          type: array
         fallbackAfterSeconds:
-         description: Seconds after which a node undoes the command's changes to /oem, /usr/local/cloud-config and the persistent directories in /etc, and reboots, if it has not joined the cluster or starts no Pod. A node that cannot reach the API server waits twice as long. Requires rebootOnSuccess, and Kairos nodes with systemd. If not set, nothing is undone.
+         description: Seconds after which a node undoes the command's changes to /oem, /usr/local/cloud-config and the persistent directories in /etc, and reboots, if it has not joined the cluster or starts no Pod. A node that cannot reach the API server waits twice as long. A failure or a deletion before the reboot undoes the changes too. Requires rebootOnSuccess, and Kairos nodes with systemd. If not set, nothing is undone.
          format: int32
          maximum: 86400.0
          minimum: 300.0

@@ -99,7 +99,7 @@ pub enum NodeReason {
     /// Wait: the command succeeded, and volumes of evicted Pods are still attached to the node.
     VolumesAttached,
     /// Wait: a Pod cannot start with an image that has failed its verification, and the node is
-    /// going to fall back to its previous image.
+    /// going to fall back to its previous image. Or the node is undoing a NodeOp's change.
     FallbackPending,
     /// Warning: the host rejected the reboot request, or the reboot Pod reached its deadline.
     RebootRequestFailed,

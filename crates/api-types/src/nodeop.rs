@@ -35,8 +35,9 @@ pub use image::{ImageSource, PendingLookup, ResolvedImage};
 pub use inputs::{InputMount, InputVolume, Inputs};
 pub use status::{
     CordonOwner, ExpectedWatchdog, InternalStatus, NodeCounts, NodeOpStatus, NodePhase, NodeState,
-    NodeStatus, NodeStep, NodeWarning, OperationScope, Phase, PreflightBasis, RebootStatus,
-    Recheck, ReplacementPhase, ReplacementWait, Soak, Stall, Timers, WorkloadPhase, WorkloadWait,
+    NodeStatus, NodeStep, NodeWarning, OperationScope, PendingFailure, Phase, PreflightBasis,
+    RebootStatus, Recheck, ReplacementPhase, ReplacementWait, Soak, Stall, Timers,
+    UnconfirmedChange, WorkloadPhase, WorkloadWait,
 };
 
 // The fields mean what they mean in the Go operator. All new fields are optional.
@@ -186,8 +187,9 @@ pub struct NodeOpSpec {
 
     /// Seconds after which a node undoes the command's changes to /oem, /usr/local/cloud-config and
     /// the persistent directories in /etc, and reboots, if it has not joined the cluster or starts
-    /// no Pod. A node that cannot reach the API server waits twice as long. Requires
-    /// rebootOnSuccess, and Kairos nodes with systemd. If not set, nothing is undone.
+    /// no Pod. A node that cannot reach the API server waits twice as long. A failure or a deletion
+    /// before the reboot undoes the changes too. Requires rebootOnSuccess, and Kairos nodes with
+    /// systemd. If not set, nothing is undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 300, max = 86_400))]
     pub fallback_after_seconds: Option<i32>,

@@ -7,3 +7,4 @@ pub(crate) mod control_plane;
 pub(crate) mod preconditions;
 pub(crate) mod recheck;
 pub(crate) mod steps;
+pub(crate) mod unconfirmed;

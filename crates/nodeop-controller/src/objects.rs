@@ -6,7 +6,7 @@
 //! This module may depend on `state`.
 
 pub(crate) mod post_rollout;
-mod watchdog;
+pub(crate) mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -651,6 +651,8 @@ pub fn reboot_pod(
     let pod_spec = PodSpec {
         // Through PID 1 of the host, the agent reaches the host's root, boot ID and `reboot`.
         host_pid: Some(true),
+        // A change that breaks the Pod network at once is undone only after the reboot.
+        host_network: node_op.spec.fallback_after_seconds.map(|_| true),
         active_deadline_seconds: Some(limit.seconds),
         restart_policy: Some("OnFailure".to_owned()),
         containers: vec![container],

@@ -6,7 +6,7 @@
 
 use super::{FallbackPhase, NextStep, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
 use crate::Purpose;
-use crate::agent::{CONFIGURATION_DIRECTORY, NodeRole, UpgradeCode, WatchdogBlocker, code_of};
+use crate::agent::{NodeRole, UpgradeCode, WatchdogBlocker, code_of};
 use crate::rollback::CHECK_PERSISTENT_FILES;
 
 /// Returns the next step for a node that is failing for this reason. `entry` still has its step,
@@ -63,24 +63,6 @@ pub fn for_workloads(purpose: Purpose, node: &str, entry: &NodeStatus) -> Option
         }
         Purpose::Command | Purpose::ImageCheck | Purpose::Recovery => None,
     }
-}
-
-/// Says what becomes of the change on a node that has failed before a Pod confirmed it, unless the
-/// node has reported that itself. `is_in_boot_of_command` is `true` if the node is Ready in the
-/// boot in which the command ran.
-pub fn for_unconfirmed_change(entry: &NodeStatus, is_in_boot_of_command: bool) -> Option<String> {
-    entry.internal.unconfirmed_boot_id.as_ref()?;
-    if !entry.state?.is_changed() || entry.has_fallen_back() {
-        return None;
-    }
-    Some(if is_in_boot_of_command {
-        "Its change is untried, and the node will not undo it if its next boot fails.".to_owned()
-    } else {
-        format!(
-            "It may have restored its configuration, or may still do so. The rejected files and \
-             the log are then in {CONFIGURATION_DIRECTORY}."
-        )
-    })
 }
 
 /// Returns what follows once a node that has not come back from its reboot is within reach.

@@ -270,10 +270,9 @@ pub struct InternalStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub watchdog: Option<ExpectedWatchdog>,
 
-    /// Set while the node may undo the command's change, which no Pod has confirmed yet. The ID of
-    /// the boot in which the command runs, and later of the boot that is being verified.
-    #[serde(rename = "unconfirmedBootID", skip_serializing_if = "Option::is_none")]
-    pub unconfirmed_boot_id: Option<String>,
+    /// Set while the node may undo the command's change, which no Pod has confirmed yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unconfirmed: Option<UnconfirmedChange>,
 
     /// Time that has counted against each timeout so far.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -354,6 +353,28 @@ pub struct ExpectedWatchdog {
     /// True if the upgrade has asked for a watchdog, and the report about it is lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub assumed: bool,
+}
+
+/// A change of the configuration that the node's watchdog guards.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnconfirmedChange {
+    /// Set if the node has failed, and keeps its claim until it has undone the change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<PendingFailure>,
+}
+
+/// The result that a node gets once it has undone its change.
+#[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PendingFailure {
+    /// A reason such as CommandFailed.
+    #[schemars(with = "String")]
+    pub reason: NodeReason,
+    /// What has happened.
+    pub cause: String,
+    /// What to do about it, if that does not follow from the reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_step: Option<String>,
 }
 
 /// Why a node is verified without running the command.
@@ -574,7 +595,17 @@ impl NodeStatus {
     /// cause.
     pub fn is_failed_worker(&self) -> bool {
         let was_never_ready = self.reason == Some(NodeReason::NodeNotReady) && !self.has_started();
-        self.phase == NodePhase::Failed && !was_never_ready
+        self.is_failing() && !was_never_ready
+    }
+
+    /// Returns the failure that the node gets once it has undone its change.
+    pub fn pending_failure(&self) -> Option<&PendingFailure> {
+        self.internal.unconfirmed.as_ref()?.failure.as_ref()
+    }
+
+    /// Returns `true` if the node has failed, or has a [pending failure](Self::pending_failure).
+    pub fn is_failing(&self) -> bool {
+        self.phase == NodePhase::Failed || self.pending_failure().is_some()
     }
 
     /// Returns `true` if the Node has disappeared, or has not come back from its reboot, while the

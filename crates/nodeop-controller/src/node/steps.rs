@@ -11,6 +11,7 @@ mod finish;
 mod pods;
 mod preflight;
 mod reboot;
+mod undo;
 mod verify;
 
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use crate::workloads::fail_nodes::{Afterward, StepVerdict, Suspect};
 use crate::workloads::soak;
 
 pub(crate) use finish::uncordon_last_nodes;
+pub(super) use pods::MIN_AGE;
 
 /// What the step of one node has led to.
 pub(crate) enum NodeUpdate {
@@ -144,7 +146,12 @@ async fn conclude(
         _ => entry.internal.stall = None,
     }
     let timeouts = reconcile.timeouts(name, entry.step);
-    let mut outcome = timeouts.apply(&entry, outcome, reconcile.now);
+    let mut outcome = match timeouts.apply(&entry, outcome, reconcile.now) {
+        StepOutcome::Failed(reason, why) => {
+            undo::before_failure(reconcile, node, &mut entry, reason, why).await?
+        }
+        outcome => outcome,
+    };
     if outcome.is_final() {
         outcome = finish_or_wait(reconcile, name, node, &mut entry, outcome).await?;
     } else if let Some(node) = node
@@ -218,6 +225,9 @@ async fn run_step(
 ) -> Result<StepVerdict> {
     use StepVerdict::Own;
 
+    if let Some(failure) = undo::pending_failure(entry) {
+        return Ok(Own(failure));
+    }
     if let Some(skipped) = fallback::skip_if_uncordoned(reconcile, node, entry).await? {
         return Ok(Own(skipped));
     }

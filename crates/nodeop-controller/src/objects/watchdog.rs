@@ -1,17 +1,21 @@
-//! The init containers for `spec.fallbackAfterSeconds`. `configuration.rs` in the node agent says
+//! The containers for `spec.fallbackAfterSeconds`. `steps/configuration.rs` in the node agent says
 //! what they do. Pure.
 
 use api_types::agent::MARKER_DIRECTORY;
-use api_types::names::{ENV_HOST_DIR, ENV_NODE_NAME, WATCHDOG_CONTAINER};
+use api_types::names::{CONTAINER_NAME, ENV_HOST_DIR, ENV_NODE_NAME, WATCHDOG_CONTAINER};
 use api_types::nodeop::NodeOp;
-use k8s_openapi::api::core::v1::{Container, HostPathVolumeSource, PodSpec, Volume, VolumeMount};
+use k8s_openapi::api::core::v1::{
+    Container, HostPathVolumeSource, Pod, PodSpec, Volume, VolumeMount,
+};
 use kube::ResourceExt as _;
 
 use super::{
-    BuildSettings, agent_container, host_mount, host_volume, privileged, read_only,
+    BuildSettings, agent_container, host_mount, host_volume, pod, privileged, read_only,
     root_with_host_files, variable,
 };
 
+/// End of the name of a [`resolving_pod`].
+const RESOLVE_SUFFIX: &str = "resolve";
 const MARKER_VOLUME: &str = "marker";
 
 /// Returns a container that sees the node read-only, or `None` if the NodeOp has no fallback.
@@ -68,27 +72,78 @@ pub(super) fn with_confirmation(
 ) -> PodSpec {
     let status = node_op.status.as_ref();
     let entry = status.and_then(|status| status.node_statuses.get(node));
-    if entry.is_some_and(|entry| entry.internal.unconfirmed_boot_id.is_some())
-        && let Some(mut confirm) = container(node_op, node, settings, "confirm")
+    if entry.is_some_and(|entry| entry.internal.unconfirmed.is_some())
+        && let Some(confirm) = marker_container(node_op, node, settings, Resolution::Confirm)
     {
-        let mounts = confirm.volume_mounts.get_or_insert_default();
-        mounts.push(VolumeMount {
-            name: MARKER_VOLUME.to_owned(),
-            mount_path: format!("{}{MARKER_DIRECTORY}", node_op.spec.host_mount_path),
-            ..VolumeMount::default()
-        });
         pod.init_containers
             .get_or_insert_default()
             .insert(0, confirm);
         let volumes = pod.volumes.get_or_insert_with(|| vec![host_volume()]);
-        volumes.push(Volume {
-            name: MARKER_VOLUME.to_owned(),
-            host_path: Some(HostPathVolumeSource {
-                path: MARKER_DIRECTORY.to_owned(),
-                type_: Some("DirectoryOrCreate".to_owned()),
-            }),
-            ..Volume::default()
-        });
+        volumes.push(marker_volume());
     }
     pod
+}
+
+/// What a Pod does with an unconfirmed change. Its name is that of the agent's step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::AsRefStr)]
+#[strum(serialize_all = "lowercase")]
+pub(crate) enum Resolution {
+    /// The node keeps it. The Pod has the Pod network, so it starts only if that works.
+    Confirm,
+    /// The node undoes it. The Pod has the host's network, which the change is less likely to break.
+    Cancel,
+}
+
+/// Returns the Pod that confirms or cancels a change, or `None` if the NodeOp has no fallback. Both
+/// have the same name, so they never run together.
+pub(crate) fn resolving_pod(
+    node_op: &NodeOp,
+    node: &str,
+    settings: &BuildSettings,
+    resolution: Resolution,
+) -> Option<Pod> {
+    let container = Container {
+        name: CONTAINER_NAME.to_owned(),
+        ..marker_container(node_op, node, settings, resolution)?
+    };
+    let spec = PodSpec {
+        containers: vec![container],
+        volumes: Some(vec![host_volume(), marker_volume()]),
+        host_network: (resolution == Resolution::Cancel).then_some(true),
+        ..PodSpec::default()
+    };
+    Some(pod(node_op, node, settings, RESOLVE_SUFFIX, None, spec))
+}
+
+/// Returns `true` if this Pod of an operation is a [`resolving_pod`].
+pub(crate) fn is_resolving_pod(pod: &Pod) -> bool {
+    pod.name_any().rsplit('-').next() == Some(RESOLVE_SUFFIX)
+}
+
+/// Returns a container that can write only to the directory of the marker.
+fn marker_container(
+    node_op: &NodeOp,
+    node: &str,
+    settings: &BuildSettings,
+    resolution: Resolution,
+) -> Option<Container> {
+    let mut container = container(node_op, node, settings, resolution.as_ref())?;
+    let mounts = container.volume_mounts.get_or_insert_default();
+    mounts.push(VolumeMount {
+        name: MARKER_VOLUME.to_owned(),
+        mount_path: format!("{}{MARKER_DIRECTORY}", node_op.spec.host_mount_path),
+        ..VolumeMount::default()
+    });
+    Some(container)
+}
+
+fn marker_volume() -> Volume {
+    Volume {
+        name: MARKER_VOLUME.to_owned(),
+        host_path: Some(HostPathVolumeSource {
+            path: MARKER_DIRECTORY.to_owned(),
+            type_: Some("DirectoryOrCreate".to_owned()),
+        }),
+        ..Volume::default()
+    }
 }

@@ -465,10 +465,7 @@ fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
     let pruned_failures = scope.pruned_failures.unwrap_or_default();
     let mut failed_workers = usize::try_from(pruned_failures).unwrap_or(usize::MAX);
     let mut has_failed_control_plane = false;
-    let failed = view
-        .entries
-        .iter()
-        .filter(|(_, entry)| entry.phase == NodePhase::Failed);
+    let failed = view.entries.iter().filter(|(_, entry)| entry.is_failing());
     for (name, entry) in failed {
         match entry.reason {
             Some(NodeReason::ControlPlaneNotReady) => {

@@ -486,7 +486,10 @@ fn final_summary(
         left => format!(", and {left} nodes were not started"),
     };
     let (reason, why) = why_stopped(selection);
-    let retry = if should_retry(entries, None) && !is_replaced {
+    // A retry finds the change on a node that has rebooted with it, and repairs nothing.
+    let has_tried_change = node_op.spec.fallback_after_seconds.is_some()
+        && entries.values().any(NodeStatus::may_have_booted_image);
+    let retry = if should_retry(entries, None) && !is_replaced && !has_tried_change {
         format!(" To retry, run `{}`.", retry_command(node_op))
     } else {
         String::new()

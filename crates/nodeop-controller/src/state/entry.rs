@@ -180,7 +180,7 @@ fn finish(entry: &mut NodeStatus, phase: NodePhase) {
             workloads: None,
             soak: None,
             watchdog: None,
-            unconfirmed_boot_id: None,
+            unconfirmed: None,
             ..std::mem::take(&mut entry.internal)
         },
         ..std::mem::take(entry)

@@ -120,7 +120,7 @@ impl From<WaitReason> for NodeReason {
 }
 
 /// Why a node has failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumIter)]
 pub(crate) enum FailureReason {
     PreflightFailed,
     WrongArchitecture,
@@ -135,7 +135,17 @@ pub(crate) enum FailureReason {
     NodeReplaced,
     Replaced,
     /// This wait has timed out, or cannot end.
+    #[strum(disabled)]
     Unresolved(WaitReason),
+}
+
+impl FailureReason {
+    /// Converts a reason from the status. Returns `None` if no node fails for it.
+    pub(crate) fn from_node_reason(reason: NodeReason) -> Option<Self> {
+        Self::iter()
+            .chain(WaitReason::iter().map(Self::Unresolved))
+            .find(|failure| NodeReason::from(*failure) == reason)
+    }
 }
 
 impl From<FailureReason> for NodeReason {

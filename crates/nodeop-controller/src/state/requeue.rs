@@ -79,7 +79,11 @@ pub(crate) fn after_pass(
         .node_statuses
         .iter()
         .map(|(name, entry)| (before.node_statuses.get(name), entry))
-        .filter(|(then, entry)| then.is_none_or(|then| then.step != entry.step))
+        .filter(|(then, entry)| {
+            then.is_none_or(|then| {
+                then.step != entry.step || then.pending_failure() != entry.pending_failure()
+            })
+        })
         .collect();
     let has_lost_slot = advanced.iter().any(|(then, entry)| {
         then.is_some_and(NodeStatus::is_in_progress)

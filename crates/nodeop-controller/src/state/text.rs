@@ -1,5 +1,8 @@
 //! Keeps messages short.
 
+/// What a node that fails after the confirmation of its change is left with.
+pub(crate) const CHANGE_HAS_STAYED: &str = "The change has stayed, because Pods start with it.";
+
 /// Maximum number of names in a message. The others are counted.
 pub(crate) const NAMES_SHOWN: usize = 3;
 

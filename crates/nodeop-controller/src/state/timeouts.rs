@@ -123,6 +123,8 @@ pub(crate) enum Timer {
     Workloads,
     /// The node has to stay Ready.
     Soak,
+    /// The node has failed, and undoes its change.
+    Restore,
 }
 
 /// What happens at a deadline.
@@ -294,23 +296,61 @@ impl Timeouts<'_> {
         }
     }
 
-    /// Like [`Self::for_wait`], for the step of this entry. A joined node keeps its change once the
-    /// claim ends, even if it starts no Pod. So until the change is confirmed, each wait for the
-    /// node or its verify Pod leaves time for the watchdog to restore and reboot.
+    /// Like [`Self::for_wait`], for the step of this entry. The watchdog may reboot a node whose
+    /// change is unconfirmed, which is safe only while the node is claimed. So each wait for such a
+    /// node or its verify Pod leaves time for that.
     fn for_entry(&self, entry: &NodeStatus, reason: Option<WaitReason>) -> Option<Timeout> {
         let step = entry.step?;
-        Some(match self.for_wait(step, reason) {
+        if entry.internal.unconfirmed.is_none() {
+            return Some(self.for_wait(step, reason));
+        }
+        let restore = restore_seconds(self.spec);
+        let timeout = match reason {
+            Some(reason @ WaitReason::FallbackPending) if entry.pending_failure().is_some() => {
+                let expiry = Expiry::Fail(FailureReason::Unresolved(reason));
+                Timeout::Deadline(Timer::Restore, restore, expiry)
+            }
+            Some(WaitReason::FallbackPending) if step == NodeStep::Verifying => self.for_step(step),
+            _ => self.for_wait(step, reason),
+        };
+        Some(match timeout {
             Timeout::Deadline(timer, seconds, expiry)
-                if entry.internal.unconfirmed_boot_id.is_some()
-                    && (step == NodeStep::Verifying
-                        || matches!(timer, Timer::NodeReady | Timer::Reboot)) =>
+                if step == NodeStep::Verifying
+                    || matches!(timer, Timer::NodeReady | Timer::Reboot) =>
             {
-                let fallback = i64::from(self.spec.fallback_after_seconds.unwrap_or_default());
-                let restore = i64::from(self.spec.reboot_timeout_seconds) + 2 * fallback;
                 Timeout::Deadline(timer, seconds.max(restore), expiry)
             }
             timeout => timeout,
         })
+    }
+
+    /// Returns `true` if a wait has already lasted for as long as the node's watchdog can need to
+    /// undo its change. While a node is Ready before its reboot, its watchdog counts no time.
+    pub(crate) fn has_awaited_restore(
+        &self,
+        entry: &NodeStatus,
+        is_ready: bool,
+        now: Timestamp,
+    ) -> bool {
+        let timers: &[Timer] = match entry.step {
+            Some(NodeStep::Verifying) => &[Timer::Check, Timer::PodStart, Timer::Request],
+            _ if is_ready || entry.pending_failure().is_some() => &[],
+            _ => &[Timer::NodeReady, Timer::Reboot],
+        };
+        timers
+            .iter()
+            .chain([&Timer::Restore])
+            .any(|timer| self.elapsed(entry, *timer, now) >= restore_seconds(self.spec))
+    }
+
+    /// Returns when a wait for this reason times out. `None` if it has no deadline.
+    pub(crate) fn deadline(
+        &self,
+        entry: &NodeStatus,
+        reason: WaitReason,
+        now: Timestamp,
+    ) -> Option<Timestamp> {
+        after(now, self.remaining(entry, Some(reason), now)?)
     }
 
     /// Returns what bounds a step that is proceeding normally.
@@ -476,9 +516,9 @@ impl Timeouts<'_> {
         if step_before.map(first_step_of_loop) != Some(first_step_of_loop(step)) {
             entry.internal.timers = None;
         }
-        let timer = match self.for_wait(step, WaitReason::recorded_in(entry)) {
-            Timeout::Deadline(timer, ..) => Some(timer),
-            Timeout::Requested | Timeout::Queued => None,
+        let timer = match self.for_entry(entry, WaitReason::recorded_in(entry)) {
+            Some(Timeout::Deadline(timer, ..)) => Some(timer),
+            Some(Timeout::Requested | Timeout::Queued) | None => None,
         };
         entry.internal.timers = self.switch_timer(entry.internal.timers.take(), timer, now);
         if step == NodeStep::Rebooting && step_before != entry.step {
@@ -543,6 +583,13 @@ impl Timeouts<'_> {
             elapsed_seconds: timers.elapsed_seconds,
         })
     }
+}
+
+/// Returns the time in which a node with an unconfirmed change restores its configuration and
+/// reboots. Without a response or a gateway, its watchdog waits twice `fallbackAfterSeconds`.
+pub(crate) fn restore_seconds(spec: &NodeOpSpec) -> i64 {
+    let fallback = i64::from(spec.fallback_after_seconds.unwrap_or_default());
+    i64::from(spec.reboot_timeout_seconds) + 2 * fallback
 }
 
 /// Returns `spec.minReadySeconds`.
@@ -630,6 +677,7 @@ fn timed_out(timer: Timer, result: NodeReason) -> &'static str {
         (Timer::Detach, _) => "Volumes were not detached within",
         (Timer::Reboot, _) => "The node was not Ready with a new boot ID within",
         (Timer::Replacements | Timer::Workloads, _) => "Workloads were not Ready within",
+        (Timer::Restore, _) => "The change was not undone within",
         (Timer::Soak, _) => "The node was not stable and Ready within",
     }
 }

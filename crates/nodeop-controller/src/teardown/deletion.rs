@@ -26,11 +26,14 @@ use crate::cleanup::{self, is_reboot_pod};
 use crate::context::{Context, WatchedNodeOp};
 use crate::node::control_plane;
 use crate::node::preconditions::has_rebooted;
+use crate::node::unconfirmed::{self, Progress, describe_unresolved, until};
 use crate::objects::job_name;
 use crate::objects::label_value;
+use crate::objects::watchdog::{Resolution, is_resolving_pod};
 use crate::state::entry::role;
 use crate::state::observed::{job_result, label};
 use crate::state::requeue::Outcome;
+use crate::state::timeouts::restore_seconds;
 use crate::workloads::claim::{self, Ending};
 
 /// Time for which a deletion waits for a Pod after its grace period, for example on a node that is
@@ -60,7 +63,8 @@ pub(crate) async fn delete(context: &Context, watched: &WatchedNodeOp) -> Result
     {
         let note = format!(
             "The controller {error}. Check the controller's RBAC permissions and any admission \
-             policies, or uncordon the nodes and remove the finalizer yourself."
+             policies, or uncordon the nodes and remove the finalizer yourself. That undoes a \
+             change of their configuration that no Pod has confirmed."
         );
         publish(context, watched, Report::warning("ReleaseFailed", note)).await;
     }
@@ -86,14 +90,16 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
                 marked => marked.unwrap_or(Cordon::RemoveOwn),
             };
             changed.insert(name, cordon);
-            if let Some(what) = restore_wait(context, name, entry, now).await? {
+        }
+        for (name, entry) in node_op
+            .status
+            .iter()
+            .flat_map(|status| &status.node_statuses)
+        {
+            if !waits.contains_key(name)
+                && let Some(what) = change_wait(context, node_op, name, entry, deleted).await?
+            {
                 waits.insert(name.clone(), what);
-            } else if entry.internal.unconfirmed_boot_id.is_some() && !starts_no_pod(entry) {
-                let note = format!(
-                    "No Pod has confirmed the change on {name}. If the node is in the cluster when \
-                     it is released, it keeps the change, and will not undo it later."
-                );
-                publish(context, watched, Report::warning("ChangeUnguarded", note)).await;
             }
         }
         waits.extend(control_plane_waits(context, node_op, deleted, now).await?);
@@ -153,23 +159,63 @@ fn starts_no_pod(entry: &NodeStatus) -> bool {
     entry.step == Some(NodeStep::Verifying) && entry.reason == Some(NodeReason::PodNotStarting)
 }
 
-/// Returns the wait for a node that starts no Pod with the command's change. Without its claim, the
-/// node would keep that change, and no later NodeOp could repair it. Unlike an upgrade, this
-/// allows no time for a normal start, because users replace a NodeOp as soon as they see the error.
-async fn restore_wait(
+/// Returns the wait for a node whose change is unconfirmed. After the reboot, a Pod confirms the
+/// change, or the node undoes it. Before the reboot, a Pod cancels it. Neither the command nor a
+/// reboot Pod may still run on the node.
+async fn change_wait(
     context: &Context,
+    node_op: &NodeOp,
     name: &str,
     entry: &NodeStatus,
-    now: Timestamp,
+    deleted: Timestamp,
 ) -> Result<Option<String>> {
-    let (Some(boot), Some(deadline)) = (&entry.internal.unconfirmed_boot_id, &entry.deadline)
-    else {
+    // The Job may exist before the status says so, unless the API server rejects it.
+    let may_have_job = entry.step.is_some_and(NodeStep::may_run_command)
+        && entry.reason != Some(NodeReason::PodRejected);
+    if node_op.spec.fallback_after_seconds.is_none()
+        || (entry.internal.unconfirmed.is_none() && !may_have_job)
+    {
+        return Ok(None);
+    }
+    let is_claimed = |node: &Node| claimed_by(node) == Some(Owner::from_node_op(node_op));
+    let Some(node) = claims::read_node(context, name).await?.filter(is_claimed) else {
         return Ok(None);
     };
-    let is_pending = starts_no_pod(entry)
-        && now < deadline.0
-        && claims::read_boot_id(context, name).await?.as_ref() == Some(boot);
-    Ok(is_pending.then(|| format!("the restore of its configuration, until {}", deadline.0)))
+    let now = context.requests.now();
+    let timeout = SignedDuration::from_secs(restore_seconds(&node_op.spec));
+    let deadline = deleted.checked_add(timeout).unwrap_or(deleted);
+    let progress = if now >= deadline {
+        Progress::Failed(describe_unresolved().into())
+    } else if may_be_rebooting(&node, entry, now) {
+        Progress::Pending("The node may be rebooting.".to_owned())
+    } else {
+        unconfirmed::resolve(context, node_op, &node, resolution(&node, entry)).await?
+    };
+    let report: Report = match progress {
+        Progress::Pending(cause) => {
+            let what = format!("its change to be confirmed or undone, {}", until(deadline));
+            let what = format!("{what}. {cause}");
+            return Ok(Some(what.trim_end_matches([' ', '.']).to_owned()));
+        }
+        Progress::Resolved(text) => Report::normal("ChangeResolved", format!("{name}: {text}")),
+        Progress::Failed(why) => Report::warning("ChangeFailed", format!("{name}: {why}")),
+    };
+    let regarding = node_op.object_ref(&());
+    context.requests.publish(regarding, "Delete", report).await;
+    Ok(None)
+}
+
+/// Only a change whose command has succeeded, and with which the node has booted, may stay.
+fn resolution(node: &Node, entry: &NodeStatus) -> Resolution {
+    let has_booted = match entry.step {
+        Some(NodeStep::AwaitingReboot | NodeStep::Rebooting) => has_rebooted(node, entry),
+        step => step.is_some_and(NodeStep::has_finished_reboot),
+    };
+    if has_booted && entry.pending_failure().is_none() {
+        Resolution::Confirm
+    } else {
+        Resolution::Cancel
+    }
 }
 
 /// Deletes the operation's Jobs and Pods. Returns the nodes where a command or a reboot may still
@@ -202,7 +248,7 @@ async fn stop_work(context: &Context, node_op: &WatchedNodeOp, now: Timestamp) -
     }
     for pod in cleanup::list::<Pod>(context, &owner).await? {
         let is_of_job = jobs.iter().any(|job| is_controlled_by(&pod, job));
-        if !is_of_job && !is_controlled_by(&pod, node_op) {
+        if !is_of_job && (!is_controlled_by(&pod, node_op) || is_resolving_pod(&pod)) {
             continue;
         }
         cleanup::delete_pod(context, &pod).await?;

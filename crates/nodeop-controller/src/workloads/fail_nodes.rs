@@ -18,7 +18,7 @@ use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{self, StepOutcome};
 use crate::state::explanation::Explanation;
 use crate::state::reason::{FailureReason, WaitReason};
-use crate::state::text::{first_few, sentences};
+use crate::state::text::{CHANGE_HAS_STAYED, first_few, sentences};
 
 const WORKLOADS_NOT_READY: FailureReason = FailureReason::Unresolved(WaitReason::WorkloadsNotReady);
 
@@ -132,7 +132,9 @@ pub(crate) async fn fail_suspects(
             "The node is schedulable"
         };
         let next_step = next_step(reconcile.node_op, &name, &entry, about_pod);
-        let message = sentences([&cause, state, &next_step]);
+        let change = reconcile.node_op.spec.fallback_after_seconds;
+        let change = change.map_or("", |_| CHANGE_HAS_STAYED);
+        let message = sentences([&cause, change, state, &next_step]);
         if reconcile.node_op.purpose().boots_new_image() {
             entry.internal.failure = Some(entry::failure(&cause));
         }

@@ -701,6 +701,30 @@ mod configuration {
         assert_eq!(state(&ending, "w1"), ("v1", 1, false));
     }
 
+    /// The owner gives up on a server that is Ready and has lost its gateway.
+    #[test]
+    fn deletion_waits_for_server_without_gateway() {
+        for event in ["Delete", "Rename"] {
+            let base = "Configure/Servers/ControlPlane/ChangeLosesGateway";
+            let ending = play(&format!("{base}/Verifying+60:{event}"));
+            let message = ["may be waiting for its gateway or its restore"];
+            assert!(ending.time_of(&message).is_some());
+            assert!(ending.time_of(&["restores its configuration"]).is_some());
+        }
+    }
+
+    #[test]
+    fn change_that_stops_pods_at_once_is_undone() {
+        let ending = play("Configure/Pair/Worker/CommandStopsPodNetwork");
+        assert_eq!(state(&ending, "w1").1, 1);
+    }
+
+    #[test]
+    fn replacement_during_reboot_loses_no_node() {
+        let ending = play("Configure/Four/Worker/ChangeStartsNoPod/Rebooting+5:Rename");
+        assert_eq!(state(&ending, "w1"), ("v1", 1, false));
+    }
+
     #[test]
     fn pause_or_deletion_undoes_no_good_change() {
         let names: Vec<String> = ["AwaitingReboot+0", "Rebooting+5", "Verifying+0"]
@@ -716,7 +740,7 @@ mod configuration {
     #[test]
     fn failure_before_confirmation_says_what_becomes_of_change() {
         for (event, expected) in [
-            ("Running+2:UnevictablePod", "Its change is untried"),
+            ("Running+2:UnevictablePod", "It has restored"),
             ("Rebooting+5:Die", "may have restored its configuration"),
         ] {
             let ending = play(&format!("Configure/Four/Worker/{event}"));

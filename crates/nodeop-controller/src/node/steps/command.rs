@@ -84,6 +84,7 @@ pub(super) async fn starting(
         Ok(StepOutcome::wait(WaitReason::PodRejected, message))
     } else if is_late {
         entry.state = Some(NodeState::Changed);
+        record_change(reconcile, entry);
         let message = "The Job of the command was not seen for ten minutes, and may have expired.";
         Ok(StepOutcome::failed(FailureReason::JobDeleted, message))
     } else if reconcile.is_replaced {
@@ -135,10 +136,7 @@ pub(super) async fn running(
     entry: &mut NodeStatus,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
-    if reconcile.node_op.spec.fallback_after_seconds.is_some() {
-        let boot = node.boot_id().unwrap_or_default().to_owned();
-        entry.internal.unconfirmed_boot_id.get_or_insert(boot);
-    }
+    record_change(reconcile, entry);
     let since = entry.since.as_ref().map_or(reconcile.now, |since| since.0);
     let job = match reconcile
         .context
@@ -185,6 +183,13 @@ pub(super) async fn running(
             };
             enforce_deadline(reconcile, &name, entry, &job, pods.first(), outcome).await
         }
+    }
+}
+
+/// Records that the node may have a change which its watchdog guards.
+fn record_change(reconcile: &ReconcileContext<'_>, entry: &mut NodeStatus) {
+    if reconcile.node_op.spec.fallback_after_seconds.is_some() {
+        entry.internal.unconfirmed.get_or_insert_default();
     }
 }
 

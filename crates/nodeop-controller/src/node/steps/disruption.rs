@@ -115,7 +115,7 @@ fn is_held_back(reconcile: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
     reconcile.has_stopped
         && reconcile
             .recorded_entries()
-            .any(NodeStatus::has_failed_after_command)
+            .any(|other| other.has_failed_after_command() || other.pending_failure().is_some())
 }
 
 /// Returns `true` if the node is empty, and the caches show no reason to check its preconditions
@@ -468,7 +468,7 @@ pub(super) async fn restore_cordon(
     cached: &Node,
     entry: &NodeStatus,
 ) -> Result<()> {
-    let needs_cordon = entry.step.is_some_and(NodeStep::is_irreversible);
+    let needs_cordon = entry.step.is_some_and(NodeStep::is_irreversible) && !entry.is_failing();
     if !needs_cordon || !reconcile.node_op.spec.cordons() || cached.is_cordoned() {
         return Ok(());
     }

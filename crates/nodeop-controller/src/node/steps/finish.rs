@@ -17,7 +17,6 @@ use crate::annotations::claims::Cordon;
 use crate::annotations::marks::{self, Service};
 use crate::annotations::verification;
 use crate::cleanup;
-use crate::node::preconditions::has_rebooted;
 use crate::node::recheck;
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -67,13 +66,19 @@ pub(super) async fn finish(
             | FailureReason::Unresolved(WaitReason::WorkloadsNotReady) => NodeState::Unverified,
             _ => entry.state.unwrap_or_else(|| state_after(entry.step, node)),
         };
+        // A reboot would not apply a change that is undone.
+        let state = match state {
+            NodeState::NotRebooted if entry.internal.unconfirmed.is_some() => NodeState::Changed,
+            state => state,
+        };
         entry.state = Some(state);
         entry.reboot_status = reboot_after_failure(spec, entry);
         if !entry.step.is_some_and(NodeStep::has_started_reboot) {
             set_warning(entry, NodeReason::PodsKept, None);
         }
         let capacity = capacity(reconcile, name, state);
-        let may_be_uncordoned = entry.step == Some(NodeStep::Verifying)
+        let may_be_uncordoned = (entry.step == Some(NodeStep::Verifying)
+            || entry.pending_failure().is_some())
             && entry.internal.claim_time.is_some()
             && spec.cordons();
         let is_automatic_rollback = reconcile.node_op.purpose().is_automatic_rollback();
@@ -240,10 +245,7 @@ fn describe(
             Some(NodeState::Down) => advice::for_down_node(purpose, name, entry),
             _ => None,
         };
-        let is_in_boot_of_command =
-            node.is_some_and(|node| node.is_ready() && !has_rebooted(node, entry));
-        let change = advice::for_unconfirmed_change(entry, is_in_boot_of_command);
-        let rest = [facts, change, next_step, afterward];
+        let rest = [facts, next_step, afterward];
         let rest = sentences(rest.iter().flatten().map(String::as_str));
         if rest.is_empty() {
             return why.cause;

@@ -21,7 +21,7 @@ use crate::state::reason::WaitReason;
 
 /// Age at which the status explains why a Pod has not started. A Pod that the kubelet has given up
 /// on is replaced at the same age.
-pub(super) const MIN_AGE: SignedDuration = SignedDuration::from_secs(15);
+pub(crate) const MIN_AGE: SignedDuration = SignedDuration::from_secs(15);
 
 /// The result of [`create_pod`].
 pub(super) enum Created {

@@ -8,12 +8,13 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
-use super::pods::{self, Created};
+use super::pods::{self, Created, MIN_AGE};
 use super::reboot::record_reports;
 use crate::annotations::claims::{self, cordoned_by};
 use crate::annotations::marks;
 use crate::cleanup;
 use crate::node::recheck::has_left_verified_boot;
+use crate::node::unconfirmed::{CONTAINER_WAITS, until};
 use crate::objects::{reboot_pod_name, verify_pod, verify_pod_name};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -21,7 +22,7 @@ use crate::state::entry::{StepOutcome, set_warning, warning};
 use crate::state::explanation::Explanation;
 use crate::state::observed::{Progress, annotation, describe_failure, is_lost, progress, state};
 use crate::state::placement::has_substitute;
-use crate::state::reason::FailureReason;
+use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::stall::is_stalled;
 use crate::state::timeouts::restart_verification;
 use crate::workloads::record::RecordedWorkloads;
@@ -50,9 +51,6 @@ pub(super) async fn verifying(
     } else {
         None
     };
-    if let Some(unconfirmed) = &mut entry.internal.unconfirmed_boot_id {
-        boot.unwrap_or_default().clone_into(unconfirmed);
-    }
     let mut pod = verify_pod(reconcile.node_op, &name, &reconcile.context.settings);
     pod.annotations_mut()
         .extend(boot.map(|boot| (ANNOTATION_BOOT_ID.to_owned(), boot.to_owned())));
@@ -66,7 +64,7 @@ pub(super) async fn verifying(
         return Ok(StepOutcome::InProgress);
     }
 
-    if has_confirmed_change(&pod) && entry.internal.unconfirmed_boot_id.take().is_some() {
+    if has_confirmed_change(&pod) && entry.internal.unconfirmed.take().is_some() {
         restart_verification(entry, reconcile.now);
     }
     if is_lost(&pod) {
@@ -78,7 +76,7 @@ pub(super) async fn verifying(
         }
         entry.internal.verified_boot_id = boot.map(str::to_owned);
     }
-    if (spec.verify.is_some() || entry.internal.unconfirmed_boot_id.is_some())
+    if (spec.verify.is_some() || entry.internal.unconfirmed.is_some())
         && let Some(report) = pods::report(&pod)
     {
         entry.report = Some(report);
@@ -98,14 +96,29 @@ pub(super) async fn verifying(
             StepOutcome::failed(FailureReason::VerifyFailed, message)
         }
         Progress::Running => StepOutcome::InProgress,
+        Progress::Starting(_)
+            if node.is_ready() && is_confirming(&pod) && pods::age(reconcile, &*pod) >= MIN_AGE =>
+        {
+            let reason = WaitReason::FallbackPending;
+            let end = reconcile
+                .timeouts(&name, entry.step)
+                .deadline(entry, reason, reconcile.now)
+                .unwrap_or(reconcile.now);
+            let what = format!("A Pod tries to confirm the change, {}.", until(end));
+            StepOutcome::wait(reason, format!("{what} {CONTAINER_WAITS}"))
+        }
         Progress::Starting(_) => match pods::not_started(reconcile, node, &pod).await? {
-            StepOutcome::Wait(reason, why) if entry.internal.unconfirmed_boot_id.is_some() => {
+            StepOutcome::Wait(reason, why) if entry.internal.unconfirmed.is_some() => {
                 let next_step = "If this lasts, the node restores its configuration by itself.";
                 StepOutcome::wait(reason, Explanation::new(why.cause, next_step))
             }
             outcome => outcome,
         },
     })
+}
+
+fn is_confirming(pod: &Pod) -> bool {
+    state(pod, WATCHDOG_CONTAINER).is_some_and(|confirm| confirm.running.is_some())
 }
 
 fn has_confirmed_change(pod: &Pod) -> bool {

@@ -371,6 +371,8 @@ mod missed_report {
 
 /// A NodeOp with `fallbackAfterSeconds`. The model has the stories of whole restores.
 mod configuration {
+    use api_types::agent::StepResult;
+
     use super::*;
 
     async fn at_step(step: NodeStep) -> World {
@@ -415,11 +417,184 @@ mod configuration {
         assert!(spec["hostNetwork"].is_null());
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn deletion_during_reboot_warns_of_untried_change() {
-        let mut world = at_step(NodeStep::Rebooting).await;
-        delete_operation(&world);
+    /// Returns the agent's step in the Pod that confirms or cancels, and whether that Pod has the
+    /// host's network.
+    fn resolving_pod(world: &World) -> Option<(String, bool)> {
+        let spec = world.get(world.paths("-resolve").first()?)["spec"].take();
+        let step = spec["containers"][0]["args"][1].as_str()?.to_owned();
+        Some((step, spec["hostNetwork"] == true))
+    }
+
+    async fn after_failed_command(nodes: &[&str], fields: &Value) -> World {
+        let guarded = with(drain_and_reboot(), &json!({"fallbackAfterSeconds": 300}));
+        let mut world = World::new(&with(guarded, fields), nodes);
+        world.reach("a", NodeStep::Running).await;
+        world.end_jobs("Failed");
         world.reconcile().await.unwrap();
-        assert_eq!(event_type(&world, "ChangeUnguarded").unwrap(), "Warning");
+        world
+    }
+
+    /// Otherwise, a change that stops Pods at once would never get its reboot, nor its restore.
+    #[tokio::test(start_paused = true)]
+    async fn reboot_pod_needs_no_pod_network() {
+        let mut world = at_step(NodeStep::Rebooting).await;
+        world.reconcile().await.unwrap();
+        let pod = world.get(&world.paths("-reboot")[0]);
+        assert_eq!(pod["spec"]["hostNetwork"], true);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failure_waits_for_restore_and_reports_it() {
+        let incomplete = StepResult::plain("Only a part is restored.")
+            .with_next_step("A retry replaces the copy.")
+            .to_string();
+        for (code, result, expected) in [
+            (0, "It has restored.", "It has restored. The node was left"),
+            (1, &incomplete, "left cordoned. A retry replaces the copy."),
+        ] {
+            let mut world = after_failed_command(&["a", "b"], &json!({})).await;
+            assert_eq!(resolving_pod(&world), Some(("cancel".to_owned(), true)));
+            set_state(&world, "-resolve", "Running", &json!({"running": {}}));
+            run_for(&mut world, 100).await;
+            assert_eq!(world.claim_and_cordon("a"), (true, true));
+            let waiting = message(&world, "a");
+            for part in [
+                "until 2027-",
+                "its gateway or its restore",
+                "The Job failed",
+            ] {
+                assert!(waiting.contains(part), "{waiting}");
+            }
+            world.end_pods("-resolve", code, result);
+            world.reconcile().await.unwrap();
+            assert_failed(&world, "a", NodeReason::CommandFailed, expected);
+            assert_eq!(world.claim_and_cordon("a"), (false, true));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pending_failure_stops_further_nodes() {
+        let limits = json!({"concurrency": 2, "stopOnFailure": true});
+        let guarded = with(drain_and_reboot(), &json!({"fallbackAfterSeconds": 300}));
+        let mut world = World::new(&with(guarded, &limits), &["a", "b", "c"]);
+        protect(&world, "b", Some("true"));
+        protect(&world, "c", Some("true"));
+        world.reach("a", NodeStep::Running).await;
+        world.end_jobs("Failed");
+        world.reconcile().await.unwrap();
+        protect(&world, "b", None);
+        run_for(&mut world, 60).await;
+        assert_eq!(reason(&world, "a"), "FallbackPending");
+        assert_eq!(world.claim_and_cordon("b"), (false, false));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_node_is_uncordoned_for_its_webhook() {
+        let mut world = after_failed_command(&["a"], &json!({})).await;
+        run_for(&mut world, 30).await;
+        assert_eq!(world.claim_and_cordon("a"), (true, false));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lost_pod_is_replaced_with_delay_until_deadline() {
+        let timeout = json!({"rebootTimeoutSeconds": 300});
+        let mut world = after_failed_command(&["a", "b"], &timeout).await;
+        let mut uids = std::collections::BTreeSet::new();
+        for _ in 0..440 {
+            for path in world.paths("-resolve") {
+                uids.insert(world.get(&path)["metadata"]["creationTimestamp"].to_string());
+                let rejected = json!({"status": {"phase": "Failed", "reason": "OutOfpods"}});
+                world.patch(&path, rejected);
+            }
+            world.reconcile_after(1).await;
+        }
+        assert!((30..=60).contains(&uids.len()), "{}", uids.len());
+        assert!(world.claim_and_cordon("a").0);
+        run_for(&mut world, 40).await;
+        assert_failed(&world, "a", NodeReason::CommandFailed, "may still do so");
+        assert!(!world.claim_and_cordon("a").0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failure_after_confirmation_says_that_change_has_stayed() {
+        let mut world = at_step(NodeStep::Verifying).await;
+        world.reconcile().await.unwrap();
+        let confirmed = container("watchdog", &json!({"terminated": {"exitCode": 0}}));
+        let status = json!({"status": {"initContainerStatuses": [confirmed]}});
+        world.patch(&world.paths("-verify")[0], status);
+        verify(&mut world, "a", 1, "no DNS").await;
+        assert_failed(&world, "a", NodeReason::VerifyFailed, "has stayed");
+        run_for(&mut world, 20).await;
+        let summary = world.status().message.unwrap();
+        assert!(world.status().completion_time.is_some());
+        assert!(!summary.contains("retry"), "{summary}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn confirming_container_names_its_wait() {
+        let mut world = at_step(NodeStep::Verifying).await;
+        world.reconcile().await.unwrap();
+        let confirming = container("watchdog", &json!({"running": {}}));
+        let status = json!({"status": {"initContainerStatuses": [confirming]}});
+        world.patch(&world.paths("-verify")[0], status);
+        run_for(&mut world, 30).await;
+        let deadline = world.entry("a").deadline.unwrap().0;
+        let expected =
+            deadline.strftime("until %F %R UTC. The node may be waiting for its gateway");
+        let message = message(&world, "a");
+        assert!(message.contains(&expected.to_string()), "{message}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn deletion_cancels_before_reboot_and_confirms_after_it() {
+        for (step, expected) in [
+            (NodeStep::Running, ("cancel", true)),
+            (NodeStep::Rebooting, ("confirm", false)),
+            (NodeStep::Verifying, ("confirm", false)),
+        ] {
+            let mut world = at_step(step).await;
+            delete_operation(&world);
+            if step == NodeStep::Rebooting {
+                world.set_ready("a", false);
+                run_for(&mut world, 1000).await;
+                assert_eq!(resolving_pod(&world), None);
+                world.boot("a", "boot-2");
+                world.set_ready("a", true);
+            }
+            run_for(&mut world, 30).await;
+            let expected = (expected.0.to_owned(), expected.1);
+            assert_eq!(resolving_pod(&world), Some(expected), "{step:?}");
+            set_state(&world, "-resolve", "Running", &json!({"running": {}}));
+            run_for(&mut world, 30).await;
+            assert!(world.claim_and_cordon("a").0);
+            let summary = world.status().message.unwrap();
+            assert!(
+                summary.contains("UTC. The node may be waiting"),
+                "{summary}"
+            );
+            world.end_pods("-resolve", 0, "Done.");
+            world.reconcile().await.unwrap();
+            assert_eq!(world.claim_and_cordon("a"), (false, false));
+            assert_eq!(event_type(&world, "ChangeResolved").unwrap(), "Normal");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn deletion_ends_at_deadline_or_with_claim() {
+        for keeps_claim in [true, false] {
+            let mut world = at_step(NodeStep::Verifying).await;
+            delete_operation(&world);
+            run_for(&mut world, 2300).await;
+            assert!(world.claim_and_cordon("a").0);
+            if keeps_claim {
+                tokio::time::sleep(std::time::Duration::from_secs(100)).await;
+            } else {
+                annotate(&world, "a", &json!({ANNOTATION_CLAIMED_BY: null}));
+            }
+            world.reconcile().await.unwrap();
+            assert!(!world.claim_and_cordon("a").0);
+            assert_eq!(event_type(&world, "ChangeFailed").is_some(), keeps_claim);
+            assert!(world.get(NODE_OP).is_null());
+        }
     }
 }

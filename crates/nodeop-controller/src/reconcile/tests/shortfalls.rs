@@ -79,6 +79,21 @@ mod next_node {
         }
     }
 
+    /// The way out in docs/configuration.md, for a change with which the servers refuse Pods.
+    #[tokio::test(start_paused = true)]
+    async fn revert_of_configuration_starts_without_workload_timeout() {
+        for (timeout, starts) in [(600, false), (0, true)] {
+            let mut world = lost_replica(SPREAD, REFUSAL).await;
+            let revert = json!({"metadata": {"labels": null, "ownerReferences": null},
+                "spec": {"fallbackAfterSeconds": 600, "workloadTimeoutSeconds": timeout,
+                    "excludeNodes": ["a"]}});
+            next_attempt(&world, &revert);
+            run_for(&mut world, 30).await;
+            assert_eq!(world.claim_and_cordon("b").0, starts);
+            assert_eq!(reason(&world, "b") == "ReplicasMissing", !starts);
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn failed_pod_replaces_nothing() {
         let mut world = lost_replica(SPREAD, REFUSAL).await;

@@ -1,0 +1,131 @@
+//! Confirms or undoes the change of a NodeOp with `fallbackAfterSeconds` before its node is
+//! released, if the node fails or the NodeOp is deleted.
+//!
+//! The node's watchdog may reboot the node for as long as the change is unconfirmed, and only the
+//! claim keeps other nodes from rebooting at the same time. So one more Pod runs. It has only the
+//! node agent, because the user's images and Secrets may have been deleted with the NodeOp.
+
+use std::sync::Arc;
+
+use api_types::agent::CONFIGURATION_DIRECTORY;
+use api_types::names::{CONTAINER_NAME, LABEL_NODE};
+use api_types::nodeop::NodeOp;
+use api_types::{NodeExt as _, PodExt as _};
+use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use kube::runtime::reflector::ObjectRef;
+use operator_runtime::api::{Creation, Result};
+
+use crate::annotations::claims::{self, Owner, cordoned_by};
+use crate::cleanup;
+use crate::context::Context;
+use crate::node::steps::MIN_AGE;
+use crate::objects::job_name;
+use crate::objects::watchdog::{Resolution, resolving_pod};
+use crate::observe::admission::explain_error;
+use crate::state::explanation::Explanation;
+use crate::state::observed::{controller, failure, is_lost, label, result, state};
+use crate::state::placement::has_substitute;
+
+/// What the container that confirms or cancels a change may be waiting for.
+pub(crate) const CONTAINER_WAITS: &str = "The node may be waiting for its gateway or its restore.";
+
+/// How far the Pod has got.
+pub(crate) enum Progress {
+    /// It has no result yet. Contains a sentence about the cause, or nothing.
+    Pending(String),
+    /// The node has the files that were asked for. Contains the Pod's sentences about that.
+    Resolved(String),
+    /// The node has fallen back, or needs attention.
+    Failed(Explanation),
+}
+
+/// Says what becomes of a change about which no Pod has reported.
+pub(crate) fn describe_unresolved() -> String {
+    format!(
+        "The node may have restored its configuration, or may still do so. The rejected files and \
+         the log are then in {CONFIGURATION_DIRECTORY}."
+    )
+}
+
+/// Formats the end of a wait.
+pub(crate) fn until(time: Timestamp) -> String {
+    format!("until {}", time.strftime("%Y-%m-%d %H:%M UTC"))
+}
+
+/// Runs the Pod on a node that the NodeOp still claims. If the Pod exists already, it keeps the
+/// resolution with which it was created.
+pub(crate) async fn resolve(
+    context: &Context,
+    node_op: &NodeOp,
+    node: &Node,
+    resolution: Resolution,
+) -> Result<Progress> {
+    let name = node.name_any();
+    let owner = Owner::from_node_op(node_op);
+    let Some(pod) = resolving_pod(node_op, &name, &context.settings, resolution) else {
+        return Ok(Progress::Resolved(String::new()));
+    };
+    // The Pod may depend on an admission webhook that has no other node to run on.
+    if cordoned_by(node).is_some()
+        && !has_substitute(&context.nodes(), &name, Node::is_schedulable)
+        && let Err(error) = claims::uncordon(context, &name, &owner).await
+    {
+        tracing::warn!(node = name, %error, "failed to uncordon the only node for its pods");
+    }
+    // The owner of the Pod is not checked, because `kubectl delete --cascade=orphan` removes it.
+    let reference = ObjectRef::new(&pod.name_any()).within(&owner.namespace);
+    let pod = match context.caches.pods.get(&reference) {
+        Some(pod) => pod,
+        None if may_run_command(context, node_op, &name).await? => {
+            let cause = "The Pod of the command has to end first.";
+            return Ok(Progress::Pending(cause.to_owned()));
+        }
+        None => match context.requests.create::<Pod>(&pod).await? {
+            Creation::New(pod) | Creation::Exists(pod) => Arc::new(pod),
+            Creation::Failed(error) => {
+                let cause = explain_error(&error).unwrap_or(format!("The controller {error}."));
+                return Ok(Progress::Pending(cause));
+            }
+        },
+    };
+    let container = state(&pod, CONTAINER_NAME);
+    let exit = container.and_then(|container| container.terminated.as_ref());
+    match exit.filter(|_| !is_lost(&pod)) {
+        Some(exit) if exit.exit_code == 0 => return Ok(Progress::Resolved(result(exit).text)),
+        // Any other code is not the agent's.
+        Some(exit) if exit.exit_code == 1 => {
+            let result = result(exit);
+            return Ok(Progress::Failed(Explanation {
+                cause: result.text,
+                next_step: result.next_step,
+            }));
+        }
+        Some(_) | None => {}
+    }
+    let Some(failure) = failure(&pod) else {
+        let is_running = container.is_some_and(|container| container.running.is_some());
+        let cause = if is_running { CONTAINER_WAITS } else { "" };
+        return Ok(Progress::Pending(cause.to_owned()));
+    };
+    // A full node rejects each new Pod at once.
+    let now = context.requests.now();
+    let created = pod.creation_timestamp();
+    if created.is_none_or(|created| now.duration_since(created.0) >= MIN_AGE) {
+        cleanup::delete_pod(context, &pod).await?;
+    }
+    Ok(Progress::Pending(format!("A Pod has failed: {failure}")))
+}
+
+/// Returns `true` if a Pod of the node's Job could still change files after their restore. The Job
+/// itself may be gone.
+async fn may_run_command(context: &Context, node_op: &NodeOp, node: &str) -> Result<bool> {
+    let job = job_name(node_op, node);
+    let pods = cleanup::list::<Pod>(context, &Owner::from_node_op(node_op)).await?;
+    Ok(pods.iter().any(|pod| {
+        label(pod, LABEL_NODE) == Some(node)
+            && controller(&pod.metadata).is_some_and(|owner| owner.name == job)
+            && !matches!(pod.phase(), Some("Succeeded" | "Failed"))
+    }))
+}
