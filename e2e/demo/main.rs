@@ -41,6 +41,9 @@ const BUILT: &str = "kubectl wait osartifact/demo --for condition=Finished --tim
 const ARTIFACT: &str = "kubectl get osartifact demo";
 const DOWNLOAD: &str = "kubectl kairos download demo demo.iso";
 const COMMAND: &str = "kubectl kairos run -- grep VERSION /host/etc/kairos-release";
+const BAD_CONFIGURATION: &str = "e2e/demo/bad-configuration";
+const WATCH_CONFIGURATION: &str =
+    "kubectl get nodeops -l app.kubernetes.io/name=cloud-config -o wide --watch";
 const KEEP: &str = "- Keep this cluster running, and use it yourself: cargo xtask demo --keep";
 const NEXT_STEPS: &str = "\
 - Install the operator in your own cluster: docs/install.md
@@ -176,7 +179,7 @@ async fn everything(keep: bool, recording: Option<&Path>) -> anyhow::Result<()> 
     let [server, first, second] = story::NODES.map(|name| {
         NodeSpec::new(name)
             .kairos_release(release(story::OLD))
-            .runs_watchdog()
+            .runs_cloud_configs()
     });
     let specs = [server.control_plane(), first, second];
     let (cluster, nodes) = Cluster::builder()
@@ -253,6 +256,10 @@ This cluster runs until you press Ctrl-C. To use it from another terminal:
   {}
 3. Install a release that does not boot, and watch the node fall back by itself:
   {}
+4. Give worker-1 a k3s setting with which its kubelet does not start, and watch it undo itself:
+  kubectl apply -k '{}' && {WATCH_CONFIGURATION}
+  The watchdog is real, with its timeout shortened from ten minutes. Scripts stand in for Kairos,
+  which writes the files of a cloud config, and for k3s, which passes kubelet-arg+ to the kubelet.
 
 The release {WORKS} works, and the Helm value autoUpdate.enabled=true finds it.
 Build OSArtifacts from {BOOTABLE}. The cluster reaches no other registry,
@@ -261,6 +268,7 @@ and only the cluster reaches this one, so kubectl kairos images finds no release
         shell.tools.display(),
         upgrade_command(BREAKS_WEB),
         upgrade_command(DOES_NOT_BOOT),
+        e2e::chart::root().join(BAD_CONFIGURATION).display(),
     )
 }
 

@@ -36,6 +36,7 @@ mod nodes {
     mod artifact_build;
     mod kairos_build;
     mod node_agent;
+    mod node_configuration;
     mod node_control_plane;
     mod node_fallback;
     mod node_kairos;

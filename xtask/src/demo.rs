@@ -51,7 +51,7 @@ pub(crate) struct Arguments {
     /// Only show the preview and the upgrade, with a stand-in for the kubelets.
     #[arg(long)]
     without_root: bool,
-    /// Leave the cluster running until Ctrl-C, and print three commands to try there.
+    /// Leave the cluster running until Ctrl-C, and print some commands to try there.
     #[arg(long, conflicts_with = "without_root")]
     keep: bool,
     /// Also save the upgrade as an animated SVG image. The README shows docs/demo.svg.

@@ -81,7 +81,7 @@ else
     # shellcheck disable=SC2046 # A list of flags.
     supervise kubelet --config /etc/kubernetes/kubelet.yaml --kubeconfig /etc/kubernetes/kubelet.kubeconfig \
         --hostname-override "$name" --node-ip "$(cat /etc/node/address)" \
-        $(cat /etc/systemd/kubelet.flags 2> /dev/null) &
+        $(cat /etc/systemd/kubelet.flags /run/kubelet.flags 2> /dev/null) &
 fi
 supervise kube-proxy --config /etc/kubernetes/kube-proxy.yaml --hostname-override "$name" &
 

@@ -1,9 +1,9 @@
-# Does for init.sh what Kairos and systemd do early in a boot: keeps a persistent directory, runs the
-# cloud configs that the node agent has written, and starts the rollback watchdog from its unit.
+# Does for init.sh what Kairos and systemd do early in a boot: keeps two persistent directories, runs
+# the cloud configs in /oem, and starts the rollback watchdog from its unit.
 state=/run/initramfs/cos-state
 
 # As immucore does. The stand-in for kairos-agent keeps the files of each slot beside its image.
-mount_persistent_directory() {
+mount_persistent_directories() {
     system=active
     if grep -q COS_PASSIVE /proc/cmdline; then
         system=passive
@@ -14,6 +14,8 @@ mount_persistent_directory() {
     mkdir -p "$persistent" /etc/systemd
     [ ! -d "$state/$system.systemd" ] || rsync -aquAX "$state/$system.systemd/" "$persistent/"
     mount --bind "$persistent" /etc/systemd
+    mkdir -p /usr/local/.state/etc-rancher.bind /etc/rancher
+    mount --bind /usr/local/.state/etc-rancher.bind /etc/rancher
 }
 
 # Knows only files and commands, with the indentation of the node agent's cloud configs.
@@ -31,6 +33,26 @@ run_cloud_config() {
     done < "$1"
 }
 
+# Knows only the files of the stage initramfs, with the indentation of docs/configuration.md.
+run_user_config() {
+    sed -n '/^  initramfs:/,/^ \{0,2\}[a-z]/p' "$1" | while IFS= read -r line; do
+        case $line in
+        '    - path: '*)
+            file=${line#*: }
+            mkdir -p "${file%/*}"
+            : > "$file"
+            ;;
+        '        '*) printf '%s\n' "${line#        }" >> "$file" ;;
+        esac
+    done
+}
+
+# Prints the flags for the kubelet from a drop-in of k3s, such as `kubelet-arg+: [max-pods=150]`.
+k3s_kubelet_flags() {
+    cat /etc/rancher/k3s/config.yaml.d/*.yaml 2> /dev/null |
+        sed -n 's/^kubelet-arg+: \[\(.*\)\]$/\1/p' | tr , '\n' | sed 's/^ */--/'
+}
+
 start_watchdog() {
     [ -z "${watchdog:-}" ] || kill "$watchdog" 2> /dev/null
     unit=/run/systemd/system/rollback-watchdog.service
@@ -40,7 +62,7 @@ start_watchdog() {
     plan=/run/rollback-watchdog/plan.json
     if [ -e /run/starts-no-pod ]; then
         sed -i 's/"verify":[0-9]*/"verify":4/' "$plan"
-    elif grep -qs no-such-flag /etc/systemd/kubelet.flags; then
+    elif grep -qsr no-such-flag /etc/systemd/kubelet.flags /etc/rancher; then
         sed -i 's/"join":[0-9]*/"join":4/' "$plan"
     fi
     sh -c "exec $(sed -n 's/^ExecStart=//p' "$unit")" >> /var/log/watchdog.log 2>&1 < /dev/null &
@@ -48,8 +70,12 @@ start_watchdog() {
 }
 
 trap start_watchdog USR1
-mount_persistent_directory
+mount_persistent_directories
 for config in /oem/95_*.yaml /usr/local/cloud-config/95_*.yaml; do
     [ ! -e "$config" ] || run_cloud_config "$config" >> /var/log/cloud-config.log 2>&1
 done
+for config in /oem/91_*.yaml; do
+    [ ! -e "$config" ] || run_user_config "$config" >> /var/log/cloud-config.log 2>&1
+done
+k3s_kubelet_flags > /run/kubelet.flags
 [ ! -e /run/systemd/system/sysinit.target.wants/rollback-watchdog.service ] || start_watchdog

@@ -143,7 +143,7 @@ impl NodeSpec {
             .file("usr/sbin/grub-editenv", ROLLBACK)
     }
 
-    /// Keeps /etc/systemd as Kairos does, and runs the node agent's cloud configs at each boot. An
+    /// Keeps /etc/systemd and /etc/rancher, and runs the node agent's cloud configs at each boot. An
     /// upgrade arms the watchdog only if its image has
     /// [the commands](crate::images::with_watchdog_commands).
     #[must_use]
@@ -152,6 +152,15 @@ impl NodeSpec {
             .can_roll_back()
             .file("usr/sbin/systemctl", SYSTEMCTL)
             .file("etc/node/stages.sh", STAGES)
+    }
+
+    /// Like [`Self::runs_watchdog`], for docs/configuration.md. At each boot, the node writes the
+    /// files of a user's cloud config, and its kubelet gets the flags in a drop-in of k3s. Its
+    /// `kairos-agent` accepts every file.
+    #[must_use]
+    pub fn runs_cloud_configs(self) -> Self {
+        let agent = "#!/bin/sh\n[ \"$1\" = run-stage ]\n";
+        self.runs_watchdog().file("usr/bin/kairos-agent", agent)
     }
 
     fn file(mut self, path: &str, content: &str) -> Self {

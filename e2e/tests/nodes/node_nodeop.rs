@@ -320,34 +320,46 @@ fn recipe_validates_and_writes_cloud_config_once() {
     CLUSTER.run(&[], async |world, nodes| {
         let node = NODES[2];
         let selector = json!({"matchLabels": {"kubernetes.io/hostname": node}});
-        let agent = "/host/usr/bin/kairos-agent";
-        let script = format!("mkdir -p /host/oem; echo '{PARSER}' > {agent}; chmod +x {agent}");
-        operate(world, "oem", script_on(node, &script)).await;
-
         let mut spec = serde_saphyr::from_str::<Value>(CLOUD_CONFIG).unwrap()["spec"].take();
         spec["nodeSelector"] = selector;
         spec["rebootOnSuccess"] = json!(false);
         spec["fallbackAfterSeconds"].take();
         spec["drainOptions"]["enabled"] = json!(false);
+        spec["env"][0]["value"] = json!("mine");
         let valid = "#cloud-config\nhostname: a\n";
         let typo = "#cloud-config\nhostname: [a]\n";
-        for (name, config, reason, written) in [
-            ("invalid", "a", Some(NodeReason::PreflightFailed), None),
-            ("typo", typo, Some(NodeReason::PreflightFailed), None),
-            ("valid", valid, None, Some(valid)),
-            ("untried", valid, None, Some(valid)),
-            ("again", valid, Some(NodeReason::Skipped), Some(valid)),
+        let no_effect = "#cloud-config\nname: a\nk3s-agent:\n  args:\n  - --debug\n";
+        let pasted =
+            "#cloud-config\ninstall:\n  auto: true\nk3s:\n  enabled: true\nusers:\n- name: a\n";
+        let failed = Some(NodeReason::PreflightFailed);
+        for (name, config, reason, message, written) in [
+            ("no-agent", valid, failed, "No such file", None),
+            ("invalid", "a", failed, "#cloud-config", None),
+            ("typo", typo, failed, "line 2", None),
+            ("no-effect", no_effect, failed, "config.yaml.d", None),
+            ("pasted", pasted, None, "", Some(pasted)),
+            ("valid", valid, None, "", Some(valid)),
+            ("untried", valid, None, "", Some(valid)),
+            ("again", valid, Some(NodeReason::Skipped), "", Some(valid)),
         ] {
-            if name == "again" {
-                let reboot = script_on(node, "rm /host/run/cloud-config-untried");
+            if name == "invalid" {
+                let agent = "/host/usr/bin/kairos-agent";
+                let script =
+                    format!("mkdir -p /host/oem; echo '{PARSER}' > {agent}; chmod +x {agent}");
+                operate(world, "oem", script_on(node, &script)).await;
+            } else if name == "again" {
+                let reboot = script_on(node, "rm /host/run/mine-untried");
                 operate(world, "as-after-reboot", reboot).await;
             }
             let secret = json!({"metadata": {"name": name}, "stringData": {"config.yaml": config}});
             e2e::objects::create(&world.api::<Secret>(), secret).await;
             spec["volumes"][0]["secret"]["secretName"] = json!(name);
             let status = operate(world, name, spec.clone()).await;
-            assert_eq!(status.node_statuses[node].reason, reason, "{status:#?}");
-            let file = nodes.get(node).unwrap().seen_file("/oem/91_operator.yaml");
+            let entry = &status.node_statuses[node];
+            assert_eq!(entry.reason, reason, "{status:#?}");
+            let shown = entry.message.clone().unwrap_or_default();
+            assert!(shown.contains(message), "{shown}");
+            let file = nodes.get(node).unwrap().seen_file("/oem/91_mine.yaml");
             assert_eq!(file.as_deref(), written, "{name}");
         }
     });

@@ -129,6 +129,7 @@ async fn roll_out(fixture: &mut Fixture, name: &str, config: &str, changes: Valu
     let mut spec = serde_saphyr::from_str::<Value>(RECIPE).unwrap()["spec"].take();
     json_patch::merge(&mut spec, &changes);
     spec["image"] = json!(BUSYBOX);
+    spec["env"][0]["value"] = json!("operator");
     spec["volumes"][0]["secret"]["secretName"] = json!(name);
     let api: Api<NodeOp> = Api::namespaced(client, "default");
     objects::create(&api, json!({"metadata": {"name": name}, "spec": spec})).await;

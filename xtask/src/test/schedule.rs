@@ -26,13 +26,14 @@ const CORES_PER_GROUP: usize = 2;
 const MAX_GROUPS: usize = 2;
 /// The files that take longest, in the order in which they start. If one of them started last, it
 /// would run alone at the end. The report of a run shows the duration of each file.
-const LONGEST: [&str; 16] = [
+const LONGEST: [&str; 17] = [
     UNIT,
     IGNORED,
     "artifact_build",
     "node_control_plane",
     "node_upgrade",
     "node_reboot",
+    "node_configuration",
     "node_untrusted",
     "node_single",
     "node_release",
