@@ -18,9 +18,15 @@ mount_persistent_directories() {
     mount --bind /usr/local/.state/etc-rancher.bind /etc/rancher
 }
 
+# A stand-in runs only the stages that it imitates. The stage rootfs of the watchdog's hook starts a
+# timer that resets the machine, and these nodes share their kernel with the computer.
+initramfs_stages() {
+    sed -n '/^  [a-z]/h; G; /\n  initramfs/P' "$1"
+}
+
 # Knows only files and commands, with the indentation of the node agent's cloud configs.
 run_cloud_config() {
-    while IFS= read -r line; do
+    initramfs_stages "$1" | while IFS= read -r line; do
         case $line in
         '        - path: '*)
             file=${line#*: }
@@ -30,7 +36,7 @@ run_cloud_config() {
         '            '*) printf '%s\n' "${line#            }" >> "$file" ;;
         '        - '*) sh -c "${line#*- }" < /dev/null ;;
         esac
-    done < "$1"
+    done
 }
 
 # Knows only the files of the stage initramfs, with the indentation of docs/configuration.md.
