@@ -348,8 +348,6 @@ pub enum OverridableCheck {
 pub enum WatchdogBlocker {
     /// A control-plane node gets another minor version of Kubernetes.
     KubernetesChange,
-    /// The node uses Trusted Boot, and the watchdog knows only GRUB.
-    TrustedBoot,
     /// The node or the image has another init system.
     NoSystemd,
     /// GRUB has no configuration for the boot assessment.
@@ -358,7 +356,7 @@ pub enum WatchdogBlocker {
     NoCurl,
     /// The image has no nsenter, which the trial of the watchdog needs.
     NoNsenter,
-    /// The image cannot change GRUB's variables, because it has no mount or no grub2-editenv.
+    /// The image cannot select another boot entry: it has no mount or, with GRUB, no grub2-editenv.
     NoGrubTools,
     /// The copy of the node agent could not be written, or has failed its trial.
     WatchdogUnusable,
@@ -375,14 +373,13 @@ impl WatchdogBlocker {
             Self::KubernetesChange => {
                 "its previous Kubernetes minor version may not read the datastore after the new one"
             }
-            Self::TrustedBoot => "with Trusted Boot, it falls back only if the image does not boot",
             Self::NoSystemd => "it does not run systemd",
             Self::OldKairos => "its version of Kairos can boot the previous image only once",
             Self::NoCurl => "the image has no curl",
             Self::NoNsenter => "the image has no nsenter",
             Self::NoGrubTools => "the image has no mount or no grub2-editenv",
             Self::WatchdogUnusable => {
-                "the watchdog could not be stored on its state partition, or does not run there"
+                "the watchdog could not be stored on its disk, or does not run there"
             }
             Self::NodeUnreadable => {
                 "the certificate of its kubelet does not show whether it is Ready"

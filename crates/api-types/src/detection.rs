@@ -1,11 +1,12 @@
 //! What the node-labeller has found out about a node, as it records it on the Node.
 
 use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt as _;
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
 use crate::NodeExt as _;
-use crate::names::LABEL_BOOT_STATE;
+use crate::names::{LABEL_BOOT_STATE, LABEL_TRUSTED_BOOT};
 
 /// Annotation on a Node: a JSON object about the last detection, with its [`DetectionResult`] in
 /// the field `result`, and the boot ID in `boot`.
@@ -38,6 +39,13 @@ pub fn current_boot_state(node: &Node) -> Option<&str> {
     let boot = node.boot_id().unwrap_or_default();
     let state = node.metadata.labels.as_ref()?.get(LABEL_BOOT_STATE)?;
     (last.result == DetectionResult::Kairos && last.boot == boot).then_some(state)
+}
+
+/// Returns `true` if the node-labeller has found a system for Trusted Boot on the node.
+pub fn uses_trusted_boot(node: &Node) -> bool {
+    node.labels()
+        .get(LABEL_TRUSTED_BOOT)
+        .is_some_and(|value| value == "true")
 }
 
 /// The part of [`ANNOTATION_DETECTED`] that other programs read.

@@ -136,6 +136,9 @@ pub const ANNOTATION_PENDING_VERIFICATION: &str = "operator.kairos.io/pending-ve
 /// Label with the system that a node has booted, such as `active` or `passive`.
 pub const LABEL_BOOT_STATE: &str = "kairos.io/boot-state";
 
+/// Label that is `true` on a node with Trusted Boot.
+pub const LABEL_TRUSTED_BOOT: &str = "kairos.io/trusted-boot";
+
 /// Annotation on a Node: the digest of the image that it runs, if an upgrade has recorded one.
 pub const ANNOTATION_IMAGE_DIGEST: &str = "kairos.io/image-digest";
 

@@ -77,6 +77,18 @@ impl HostRoot {
         Ok(Some(String::from_utf8_lossy(&content).into_owned()))
     }
 
+    /// Returns `true` if a file system is known to be mounted read-write at `path`.
+    pub fn is_mounted_writable(&self, path: &str) -> bool {
+        let suffix = format!("/{path}");
+        // Read bytes, because the path of another mount need not be UTF-8.
+        let mounts = std::fs::read(self.join("proc/mounts")).unwrap_or_default();
+        String::from_utf8_lossy(&mounts).lines().any(|mount| {
+            let fields: Vec<&str> = mount.split(' ').collect();
+            matches!(fields[..], [_, path, _, options, ..]
+                if path.ends_with(&suffix) && options.starts_with("rw"))
+        })
+    }
+
     /// Reads the host's current boot ID.
     pub fn boot_id(&self) -> anyhow::Result<String> {
         let failed = || format!("failed to read the boot ID from {}", self.display(BOOT_ID));

@@ -132,8 +132,8 @@ async fn good_system_survives_upgrades_and_fallback() {
 
     let preview = fixture.follow("Preview", &image(NEXT)).await.unwrap();
     fixture.times.end("kubectl kairos upgrade --preview");
-    let verdict = "The node can be upgraded. The node has no automatic fallback: with Trusted Boot";
-    assert!(preview.contains(verdict), "{preview}");
+    assert!(preview.contains("The node can be upgraded."), "{preview}");
+    assert!(!preview.contains("no automatic fallback"), "{preview}");
     rejects_unbootable_images(&mut fixture).await;
 
     let result = upgrade(&mut fixture, NEXT).await;

@@ -4,9 +4,13 @@
 //! agent does. Once the node has fallen back, come back or been rolled back, the [`NextStep`] of
 //! [`FailedNode::assess`](super::FailedNode::assess) replaces their advice.
 
+use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt as _;
+
 use super::{FallbackPhase, NextStep, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
 use crate::Purpose;
 use crate::agent::{NodeRole, UpgradeCode, WatchdogBlocker, code_of};
+use crate::detection::uses_trusted_boot;
 use crate::rollback::CHECK_PERSISTENT_FILES;
 
 /// Returns the next step for a node that is failing for this reason. `entry` still has its step,
@@ -66,11 +70,12 @@ pub fn for_workloads(purpose: Purpose, node: &str, entry: &NodeStatus) -> Option
 }
 
 /// Returns what follows once a node that has not come back from its reboot is within reach.
-pub fn for_down_node(purpose: Purpose, node: &str, entry: &NodeStatus) -> Option<String> {
+pub fn for_down_node(purpose: Purpose, node: &Node, entry: &NodeStatus) -> Option<String> {
     match purpose {
-        Purpose::Install => Some(describe_fallback(entry)),
+        Purpose::Install => Some(describe_fallback(node, entry)),
         Purpose::Rollback | Purpose::AutomaticRollback => Some(format!(
-            "Once it is Ready, `kubectl kairos rollback {node}` verifies and uncordons it"
+            "Once it is Ready, `kubectl kairos rollback {}` verifies and uncordons it",
+            node.name_any()
         )),
         Purpose::Command | Purpose::ImageCheck | Purpose::Recovery => None,
     }
@@ -78,12 +83,13 @@ pub fn for_down_node(purpose: Purpose, node: &str, entry: &NodeStatus) -> Option
 
 /// Says how a node that has not come back from its reboot gets to its previous image. Without a
 /// watchdog, Kairos falls back only if the system does not boot.
-fn describe_fallback(entry: &NodeStatus) -> String {
+fn describe_fallback(node: &Node, entry: &NodeStatus) -> String {
     let report = entry.report.as_deref().unwrap_or_default();
     let blocker = code_of::<WatchdogBlocker>(report);
-    let select = match blocker {
-        Some(WatchdogBlocker::TrustedBoot) => "kairos-agent bootentry --select fallback",
-        _ => "grub2-editenv /oem/grubenv set next_entry=fallback",
+    let select = if uses_trusted_boot(node) {
+        "kairos-agent bootentry --select fallback"
+    } else {
+        "grub2-editenv /oem/grubenv set next_entry=fallback"
     };
     let by_hand = format!("To boot the previous image, run `{select} && reboot` on the node.");
     let is_unknown = entry

@@ -115,6 +115,8 @@ pub(crate) enum Operation {
     WatchedUpgrade,
     /// Like `WatchedUpgrade`, with `rollbackOnFailure`.
     RollbackUpgrade,
+    /// Like `RollbackUpgrade`, on machines with Trusted Boot.
+    TrustedUpgrade,
     /// A NodeOp with `fallbackAfterSeconds`, whose Job repeats its command even in another boot.
     Configure,
 }
@@ -128,7 +130,10 @@ impl Operation {
     }
 
     pub(crate) fn arms_watchdog(self) -> bool {
-        matches!(self, Self::WatchedUpgrade | Self::RollbackUpgrade)
+        matches!(
+            self,
+            Self::WatchedUpgrade | Self::RollbackUpgrade | Self::TrustedUpgrade
+        )
     }
 
     pub(crate) fn reboots(self) -> bool {
@@ -171,7 +176,9 @@ impl Operation {
             }
             Self::NextUpgrade => json!({"image": NEXT_IMAGE}),
             Self::WatchedUpgrade => json!({"image": NEW_IMAGE}),
-            Self::RollbackUpgrade => json!({"image": NEW_IMAGE, "rollbackOnFailure": true}),
+            Self::RollbackUpgrade | Self::TrustedUpgrade => {
+                json!({"image": NEW_IMAGE, "rollbackOnFailure": true})
+            }
             // The operation waits for a deleted control-plane node as long as for a reboot.
             Self::Drain => json!({"drainOptions": drain, "rebootTimeoutSeconds": 200}),
             Self::Repair => {

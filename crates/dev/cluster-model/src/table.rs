@@ -50,17 +50,29 @@ pub fn rollback_table(controllers: Controllers, coverage: Coverage) -> Vec<Scena
     use Role::{ControlPlane, Worker};
     let mut scenarios = Vec::new();
     let mut cells = BTreeMap::<String, Vec<Scenario>>::new();
-    for (shape, role, setting) in [
-        (Shape::Four, Worker, Setting::ImageBreaksDaemon),
-        (Shape::Four, Worker, Setting::ImageStartsNoPod),
-        (
+    let grub =
+        |shape, role, setting| Scenario::new(Operation::RollbackUpgrade, shape, role, setting);
+    let mut bases = vec![
+        grub(Shape::Four, Worker, Setting::ImageBreaksDaemon),
+        grub(Shape::Four, Worker, Setting::ImageStartsNoPod),
+        grub(
             Shape::Servers,
             ControlPlane,
             Setting::ImageFailsVerification,
         ),
-        (Shape::Single, ControlPlane, Setting::ImageFailsVerification),
-    ] {
-        let base = Scenario::new(Operation::RollbackUpgrade, shape, role, setting);
+        grub(Shape::Single, ControlPlane, Setting::ImageFailsVerification),
+    ];
+    // The watchdog differs only after a restart, which `tests/guarantees/situations.rs` covers.
+    if coverage == Coverage::Full {
+        let (shape, setting) = (Shape::Servers, Setting::ImageFailsVerification);
+        bases.push(Scenario::new(
+            Operation::TrustedUpgrade,
+            shape,
+            ControlPlane,
+            setting,
+        ));
+    }
+    for base in bases {
         let mut moments = steps(&base, controllers, World::is_over);
         moments.retain(|(moment, _)| matches!(moment, Moment::Rollback(_)));
         assert!(!moments.is_empty(), "{base} has no rollback");

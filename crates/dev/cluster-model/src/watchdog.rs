@@ -5,11 +5,12 @@ use std::ops::ControlFlow;
 
 use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_PENDING_VERIFICATION};
 use node_agent::at_boot::watchdog::rules::{
-    self, Action, FallbackOwner, Gateway, NodeState, Observation, POLL_SECONDS, Reason,
+    self, Action, FallbackOwner, Gateway, Loader, NodeState, Observation, POLL_SECONDS, Reason,
     restores_at_boot,
 };
 
 use crate::machines::is_ready;
+use crate::scenario::Operation;
 use crate::setting::Setting;
 use crate::state::machine::{Marker, Power, Role, Subject, Watchdog};
 use crate::world::World;
@@ -100,12 +101,17 @@ impl World {
             return;
         }
         let now = self.now;
+        let loader = match self.scenario.operation {
+            Operation::TrustedUpgrade => Loader::SystemdBoot,
+            _ => Loader::Grub,
+        };
         let machine = self.machines.get_mut(name).unwrap();
         let watchdog = machine.watchdog.as_mut().unwrap();
         if watchdog.process.is_none() {
             watchdog.boots.insert(machine.boot);
             let subject = match watchdog.subject {
                 Subject::Image => rules::Subject::Image {
+                    loader,
                     boots: watchdog.boots.len(),
                     verification: watchdog.verification,
                 },

@@ -123,7 +123,8 @@ impl<'a> Grub<'a> {
 
     /// Returns `true` if kairos-agent is writing an image at this moment.
     pub fn is_being_upgraded(&self) -> bool {
-        self.host.exists(&format!("{STATE}/cOS/transition.img")) && self.is_state_writable()
+        self.host.exists(&format!("{STATE}/cOS/transition.img"))
+            && self.host.is_mounted_writable(STATE)
     }
 
     /// Returns `None` if neither a watchdog nor a rollback has touched the variables in this boot.
@@ -197,7 +198,7 @@ impl<'a> Grub<'a> {
         write: impl FnOnce() -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         // If an upgrade has remounted the partition read-write, it must stay writable.
-        if self.is_state_writable() {
+        if self.host.is_mounted_writable(STATE) {
             return write();
         }
         let state = self.host.join(STATE);
@@ -249,16 +250,6 @@ impl<'a> Grub<'a> {
             }
         }
         Ok(String::new())
-    }
-
-    fn is_state_writable(&self) -> bool {
-        // Read bytes, because the path of another mount need not be UTF-8.
-        let mounts = fs::read(self.host.join("proc/mounts")).unwrap_or_default();
-        String::from_utf8_lossy(&mounts).lines().any(|mount| {
-            let fields: Vec<&str> = mount.split(' ').collect();
-            matches!(fields[..], [_, path, _, options, ..]
-                if path.ends_with(STATE) && options.starts_with("rw"))
-        })
     }
 
     /// Writes the variables that GRUB itself sets after a failed boot. `saved_entry` is not used,

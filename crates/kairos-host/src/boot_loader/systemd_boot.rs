@@ -59,6 +59,12 @@ impl<'a> SystemdBoot<'a> {
         Layout::read(&self.host.join(PARTITION))?.with_variables(&self.host.join(VARIABLES))
     }
 
+    /// Returns `true` if kairos-agent is writing a system at this moment.
+    pub fn is_being_upgraded(&self) -> bool {
+        let has_new_files = |layout: Layout| layout.ukis(UNASSIGNED).next().is_some();
+        self.host.is_mounted_writable(PARTITION) && self.layout().is_ok_and(has_new_files)
+    }
+
     /// Keeps the system in the slot `running` as the passive one, and installs `new` as the active
     /// one. If this fails or is killed, the host boots either the running system or the new one.
     pub fn upgrade(
@@ -110,10 +116,7 @@ impl BootLoader for SystemdBoot<'_> {
     }
 
     fn can_fall_back(&self) -> bool {
-        self.layout().is_ok_and(|layout| {
-            let entry = layout.main_entry(Slot::Passive.as_ref());
-            entry.is_some_and(|entry| !entry.has_failed())
-        })
+        self.layout().is_ok_and(|layout| layout.can_fall_back())
     }
 
     fn is_fallback_armed(&self) -> anyhow::Result<bool> {

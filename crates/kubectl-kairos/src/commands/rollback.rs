@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, ensure};
 use api_types::NodeExt as _;
 use api_types::NodeOp;
+use api_types::detection::uses_trusted_boot;
 use api_types::names::LABEL_NODEOPUPGRADE;
 use api_types::nodeop::{NodeOpSpec, NodeOpStatus, NodeReason, NodeStatus};
 use api_types::rollback::{self, RollbackScope};
@@ -23,7 +24,6 @@ use crate::flags::{ConnectionFlags, DryRunFlags};
 use crate::output::terminal;
 use crate::request::manifest::manifest;
 use crate::request::rbac::Permissions;
-use crate::request::tags::uses_trusted_boot;
 use crate::state::object::ObjectKind;
 use crate::state::operation::Kind;
 

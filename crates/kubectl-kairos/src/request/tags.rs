@@ -7,6 +7,7 @@
 use std::fmt;
 
 use anyhow::{Context as _, ensure};
+use api_types::detection::uses_trusted_boot;
 use api_types::names::{LABEL_MANAGED, VALUE_TRUE};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
@@ -189,13 +190,6 @@ pub(crate) fn variant_start(tag: &str) -> Option<usize> {
             .contains(&architecture)
             .then_some(before.len())
     })
-}
-
-/// Returns `true` if the node-labeller has found a system for Trusted Boot on the node.
-pub(crate) fn uses_trusted_boot(node: &Node) -> bool {
-    node.labels()
-        .get("kairos.io/trusted-boot")
-        .is_some_and(|value| value == "true")
 }
 
 /// Parses a version such as `v4.7.0`.

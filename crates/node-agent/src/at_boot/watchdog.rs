@@ -7,9 +7,11 @@
 //! | [`rules`] | decides, without I/O. The cluster model runs the same code |
 //! | `guard` | observes the node, and performs the actions |
 //! | `cluster` | reads the Node, and checks the gateway |
+//! | `fallback` | checks and selects the previous image, with GRUB or systemd-boot |
 //! | `machine` | the uptime, SIGTERM, syncs and the reset, which tests replace |
 
 mod cluster;
+mod fallback;
 mod guard;
 mod machine;
 pub mod rules;

@@ -5,7 +5,11 @@
 //! stops it, and so does the hook of a later operation.
 
 use anyhow::Context as _;
+use kairos_host::boot_loader::grub::Grub;
+use kairos_host::boot_loader::systemd_boot::SystemdBoot;
+use kairos_host::boot_loader::{BootLoader, ImageId, Slot};
 use kairos_host::root::HostRoot;
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::host::files::OEM;
@@ -21,12 +25,12 @@ pub(crate) const UNIT: &str = "rollback-watchdog.service";
 /// The directory of that unit.
 pub(crate) const UNIT_DIRECTORY: &str = "/run/systemd/system";
 
-/// The copy of this binary for an upgrade. The new image may fail to mount the persistent
+/// The copy of this binary for an upgrade with GRUB. The new image may fail to mount the persistent
 /// partition, but it cannot boot without this one. `/oem` is too small.
-pub(crate) const BINARY_FOR_IMAGE: &str = "/run/initramfs/cos-state/node-agent";
-/// The copy for a NodeOp. Its hook has to run in a stage in which immucore hides the state
-/// partition, and the saved configuration is on the persistent partition anyway.
-pub(crate) const BINARY_FOR_CONFIGURATION: &str = "/usr/local/.kairos/node-agent";
+const STATE_BINARY: &str = "/run/initramfs/cos-state/node-agent";
+/// The copy in the other cases. A NodeOp's hook has to run in a stage in which immucore hides the
+/// state partition. Trusted Boot has no such partition, and anybody can write to its EFI partition.
+pub(crate) const PERSISTENT_BINARY: &str = "/usr/local/.kairos/node-agent";
 
 /// Everything that an operation tells its watchdog.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -45,9 +49,11 @@ pub struct Plan {
 pub enum Change {
     /// An upgrade.
     Image {
-        /// The ID of the new image, in hexadecimal.
+        /// What selects the previous image.
+        loader: Loader,
+        /// The hash of the new image's ID, in hexadecimal.
         active: String,
-        /// The ID of the previous image.
+        /// The same for the previous image.
         passive: String,
         /// The ID of the boot in which it has run, because a retry may leave the same images.
         boot: String,
@@ -57,6 +63,28 @@ pub enum Change {
         /// That NodeOp as its claim names it: `NAMESPACE/NAME@UID`.
         owner: String,
     },
+}
+
+/// The boot loader of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Loader {
+    /// GRUB, which tries a new image twice.
+    Grub,
+    /// systemd-boot, with Trusted Boot. It tries a new image three times.
+    SystemdBoot,
+}
+
+impl Loader {
+    /// Returns what a plan calls the image in a slot, or `None` if it cannot be read. The ID of a
+    /// UKI has 8 KiB, so this is a hash.
+    pub fn image(self, host: &HostRoot, slot: Slot) -> Option<String> {
+        let id = match self {
+            Self::Grub => Grub::new(host).image_id(slot),
+            Self::SystemdBoot => SystemdBoot::new(host).image_id(slot),
+        }?;
+        Some(ImageId(digest(&SHA256, &id.0).as_ref().to_vec()).to_string())
+    }
 }
 
 /// How long the watchdog waits, in seconds.
@@ -85,8 +113,11 @@ impl Change {
     /// Returns the path of the binary that guards this change.
     pub fn binary(&self) -> &'static str {
         match self {
-            Self::Image { .. } => BINARY_FOR_IMAGE,
-            Self::Configuration { .. } => BINARY_FOR_CONFIGURATION,
+            Self::Image {
+                loader: Loader::Grub,
+                ..
+            } => STATE_BINARY,
+            Self::Image { .. } | Self::Configuration { .. } => PERSISTENT_BINARY,
         }
     }
 }
@@ -138,7 +169,7 @@ DefaultDependencies=no
 IgnoreOnIsolate=yes
 Conflicts=shutdown.target
 Before=shutdown.target
-After=oem.mount usr-local.mount run-initramfs-cos\\x2dstate.mount
+After=oem.mount efi.mount usr-local.mount run-initramfs-cos\\x2dstate.mount
 ConditionPathExists={binary}
 [Service]
 KillMode=mixed

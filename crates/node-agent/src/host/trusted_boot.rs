@@ -1,9 +1,8 @@
 //! Decides whether a node with Trusted Boot can start a file, by comparing it with the running
-//! system. Upgrades and rollbacks both use this. See docs/decisions/trusted-boot.md.
+//! system. Upgrades, rollbacks and the watchdog use this. See docs/decisions/trusted-boot.md.
 
-use std::fmt;
-use std::fs;
 use std::path::Path;
+use std::{fmt, fs, io};
 
 use anyhow::{Context as _, ensure};
 use kairos_host::boot::BootState;
@@ -31,6 +30,15 @@ pub(crate) enum Defect {
     Architecture,
     /// The TPM would not unlock the disk for it.
     PcrKey,
+}
+
+impl Defect {
+    /// Returns `true` if a system call has failed, which says nothing about the file.
+    pub(crate) fn is_read_error(&self) -> bool {
+        matches!(self, Self::Signature(cause) if cause
+            .chain()
+            .any(|error| error.downcast_ref().and_then(io::Error::raw_os_error).is_some()))
+    }
 }
 
 impl fmt::Display for Defect {
@@ -128,6 +136,12 @@ impl RunningSystem {
             return Err(Defect::PcrKey);
         }
         Ok(file)
+    }
+
+    /// Like [`Self::check_uki`], for the passive slot. Returns `None` if that is empty.
+    pub(crate) fn check_passive(&self) -> Option<Result<PeFile, Defect>> {
+        let uki = self.layout.main_uki(Slot::Passive.as_ref())?;
+        Some(self.check_uki(&uki.path))
     }
 }
 

@@ -25,8 +25,8 @@ use crate::host::files::{OEM, write_atomically, write_executable};
 use crate::host::hooks;
 use crate::host::notes::{Note, Notes};
 use crate::host::plan::{
-    BINARY_FOR_CONFIGURATION, Change, HOOK, Plan, Probe, RUNNING_PLAN, RUNTIME_DIRECTORY, Timeouts,
-    UNIT, UNIT_DIRECTORY,
+    Change, HOOK, PERSISTENT_BINARY, Plan, Probe, RUNNING_PLAN, RUNTIME_DIRECTORY, Timeouts, UNIT,
+    UNIT_DIRECTORY,
 };
 use crate::steps::Failure;
 use crate::steps::container::Container;
@@ -145,7 +145,7 @@ fn wait_for_other_change(
 /// Returns the NodeOp whose change the node's watchdog guards.
 fn guarded_owner(host: &HostRoot) -> Option<String> {
     match Plan::read(host).ok()??.change {
-        Change::Configuration { owner } if host.exists(BINARY_FOR_CONFIGURATION) => Some(owner),
+        Change::Configuration { owner } if host.exists(PERSISTENT_BINARY) => Some(owner),
         Change::Configuration { .. } | Change::Image { .. } => None,
     }
 }
@@ -215,19 +215,19 @@ fn try_watchdog(
     commands: &Commands,
     agent: &[u8],
 ) -> Result<Probe, Failure> {
-    let binary = host.join(BINARY_FOR_CONFIGURATION);
+    let binary = host.join(PERSISTENT_BINARY);
     fs::create_dir_all(binary.parent().unwrap_or(&binary))
         .and_then(|()| write_executable(&binary, agent))
         .map_err(|error| {
             let cause =
-                format!("The watchdog could not be copied to {BINARY_FOR_CONFIGURATION}: {error}.");
+                format!("The watchdog could not be copied to {PERSISTENT_BINARY}: {error}.");
             Failure::new(cause, CHECK_SPACE)
         })?;
     let trial = Trial {
         container,
         commands,
         host,
-        binary: BINARY_FOR_CONFIGURATION,
+        binary: PERSISTENT_BINARY,
         node: container.variable(ENV_NODE_NAME)?,
     };
     trial.run(&[]).map_err(|error| match error {

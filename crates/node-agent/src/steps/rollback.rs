@@ -263,11 +263,10 @@ fn passive_uki(host: &HostRoot, boot: &Boot) -> Result<PeFile, Failure> {
             USE_CONSOLE,
         )
     })?;
-    let uki = running.layout.main_uki(Slot::Passive.as_ref());
-    let path = &uki
-        .ok_or_else(|| Failure::new("There is no previous image.", UPGRADE))?
-        .path;
-    running.check_uki(path).map_err(|defect| {
+    let checked = running
+        .check_passive()
+        .ok_or_else(|| Failure::new("There is no previous image.", UPGRADE))?;
+    checked.map_err(|defect| {
         Failure::new(
             format!("The previous image may not boot: {defect}."),
             "Choose the entry Kairos (fallback) at the console. If it boots, repeat the rollback.",

@@ -9,6 +9,7 @@ use std::process::Command;
 use api_types::rollback::RollbackScope;
 
 use crate::test_node::{Outcome, TestNode, exclusive, read};
+use crate::watchdog::{FACTS, allow_watchdog};
 
 const ACTIVE: &str = "host/efi/EFI/kairos/active.efi";
 const PASSIVE: &str = "host/efi/EFI/kairos/passive.efi";
@@ -448,18 +449,28 @@ fn kubernetes_change_is_reported_over_trusted_boot() {
 }
 
 #[test]
-fn missing_watchdog_is_reported() {
+fn upgrade_arms_watchdog_and_replaces_earlier_one() {
     let mut node = Node::new();
-    let cause = "The node has no automatic fallback: with Trusted Boot, it falls back only if the \
-        image does not boot.";
+    allow_watchdog(&node.0, FACTS);
+    node.0.remove("bin/grub2-editenv");
     let outcome = node.0.run(&["run", "fallback-after=1800"]);
-    assert_eq!(outcome.termination, format!("TrustedBoot; {cause}"));
-    assert_eq!(node.0.run(&["run"]).termination, outcome.termination);
-    assert!(!node.0.path("host/oem/95_rollback_watchdog.yaml").exists());
-    node.0
-        .variables
-        .push((api_types::names::ENV_PREVIEW, "yes".to_owned()));
-    assert!(node.0.run(PREFLIGHT).termination.ends_with(cause));
+    assert_eq!(outcome.termination, "WatchdogArmed 1800s");
+    let hook = node.0.path("host/oem/95_rollback_watchdog.yaml");
+    assert!(read(&hook).contains(r#""loader":"systemdBoot""#));
+    assert!(node.0.path("host/usr/local/.kairos/node-agent").exists());
+
+    // A rejected image leaves the node its watchdog.
+    node.put(NEW, "v2-other-key");
+    assert_eq!(node.0.run(&["run"]).status, 1);
+    assert!(hook.exists());
+    node.offer("v2");
+    assert_eq!(node.0.run(&["run"]).termination, "");
+    assert!(!hook.exists());
+
+    let preview = (api_types::names::ENV_PREVIEW, "yes".to_owned());
+    node.0.variables.push(preview);
+    let verdict = node.0.run(PREFLIGHT).termination;
+    assert_eq!(verdict, "The node can be upgraded.");
 }
 
 #[test]
@@ -601,7 +612,7 @@ fn skipped_or_unchecked_files_warn() {
     node.put("image/trusted-boot/EFI/kairos/debug.efi", "v2");
     let message = node.upgrade().termination;
     assert!(
-        message.contains("\nwarning: debug.efi was not installed"),
+        message.starts_with("warning: debug.efi was not installed"),
         "{message}"
     );
 
@@ -609,7 +620,7 @@ fn skipped_or_unchecked_files_warn() {
     node.put(NEW, "v2-no-release");
     let message = node.upgrade().termination;
     assert!(
-        message.contains("\nwarning: The release file in norole.efi"),
+        message.starts_with("warning: The release file in norole.efi"),
         "{message}"
     );
 }

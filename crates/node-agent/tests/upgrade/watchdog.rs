@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use node_agent::host::plan::{Change, Plan, Timeouts};
+use node_agent::host::plan::{Change, Loader, Plan, Timeouts};
 use serde_json::{Value, json};
 
 use crate::test_node::{STATE, TestNode, read};
@@ -18,6 +18,12 @@ const UPGRADE: [&str; 4] = ["run", "active", "fallback-after=1800", "--"];
 fn test_node(facts: &str) -> TestNode {
     let node = TestNode::new();
     node.write("host/run/initramfs/cos-state/grub_boot_assessment", "");
+    allow_watchdog(&node, facts);
+    node
+}
+
+/// Gives a node what the watchdog needs with any boot loader.
+pub(crate) fn allow_watchdog(node: &TestNode, facts: &str) {
     fs::create_dir_all(node.path("host/run/systemd/system")).unwrap();
     let asked = node.path("asked");
     let agent = format!("#!/bin/sh\n: > {}\necho '{facts}'\n", asked.display());
@@ -31,10 +37,9 @@ fn test_node(facts: &str) -> TestNode {
     for binary in ["systemctl", "curl", "sleep"] {
         node.fake_command(binary, "#!/bin/sh\n");
     }
-    node
 }
 
-const FACTS: &str =
+pub(crate) const FACTS: &str =
     r#"{"node":"node-1","kubeconfig":"/etc/kubernetes/kubelet.conf","needsGateway":true}"#;
 
 /// Returns the content of a file that the hook writes.
@@ -52,6 +57,7 @@ fn plan(node: &TestNode) -> Value {
 fn arm_with_gateway(node: &TestNode) {
     let plan = Plan {
         change: Change::Image {
+            loader: Loader::Grub,
             active: "17".to_owned(),
             passive: "04".to_owned(),
             boot: "boot-1".to_owned(),
@@ -90,11 +96,14 @@ fn upgrade_installs_watchdog_cloud_config() {
     );
     let id = |slot: &str| {
         let image = fs::read(node.path(&format!("{STATE}/cOS/{slot}.img"))).unwrap();
-        let uuid = image[1128..1144].iter().map(|byte| format!("{byte:02x}"));
-        uuid.collect::<Vec<_>>().concat()
+        let hash = ring::digest::digest(&ring::digest::SHA256, &image[1128..1144]);
+        let bytes = hash.as_ref().iter().map(|byte| format!("{byte:02x}"));
+        bytes.collect::<Vec<_>>().concat()
     };
     let expected = json!({
-        "change": {"image": {"active": id("active"), "passive": id("passive"), "boot": "boot-1"}},
+        "change": {"image": {
+            "loader": "grub", "active": id("active"), "passive": id("passive"), "boot": "boot-1",
+        }},
         "timeouts": {"join": 1800, "verify": 1800}, "probe": FACTS.parse::<Value>().unwrap(),
     });
     assert_eq!(plan(&node), expected);

@@ -14,10 +14,11 @@ use api_types::agent::{
     AGENT_PATH, MOUNTED_AGENT_PATH, Step, StepResult, UpgradeCode, UpgradeOptions, UpgradeStage,
 };
 use clap::Parser as _;
+use kairos_host::boot_loader::Slot;
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use node_agent::at_boot::watchdog::{self, Environment, Wakeup};
-use node_agent::host::plan::{Change, Plan, Probe, Timeouts};
+use node_agent::host::plan::{Change, Loader, Plan, Probe, Timeouts};
 use node_agent::steps::container::{Container, FileSystemSize, Kernel};
 use serde_json::Value;
 
@@ -249,12 +250,17 @@ impl Machine {
     /// Leaves what an upgrade leaves when it arms the watchdog. `tests/upgrade` tests that step.
     pub(crate) fn arm(&self, seconds: u32) {
         self.write("api", "0 joined\n");
-        let [active, passive] = ["active", "passive"].map(|name| {
-            let image = self.read(&format!("run/initramfs/cos-state/cOS/{name}.img"));
-            format!("{:02x}", image.as_bytes()[0]).repeat(16)
-        });
+        let host = HostRoot::open(self.directory.path()).unwrap();
+        let loader = if self.path("efi").exists() {
+            Loader::SystemdBoot
+        } else {
+            Loader::Grub
+        };
+        let [active, passive] =
+            [Slot::Active, Slot::Passive].map(|slot| loader.image(&host, slot).unwrap());
         let plan = Plan {
             change: Change::Image {
+                loader,
                 active,
                 passive,
                 boot: self.read("proc/sys/kernel/random/boot_id"),
@@ -341,10 +347,14 @@ impl Machine {
         }
         let state = "/dev/vda3 /run/initramfs/cos-state ext4 ro,relatime 0 0\n";
         self.write("proc/mounts", state);
-        self.write(
-            "proc/cmdline",
-            &format!("cos-img/filename=/cOS/{system}.img\n"),
-        );
+        if self.path("efi").exists() {
+            self.write("proc/cmdline", "rd.immucore.uki\n");
+            fs::remove_dir_all(self.path("run/cos")).ok();
+            self.write(&format!("run/cos/{system}_mode"), "1");
+        } else {
+            let image = format!("cos-img/filename=/cOS/{system}.img\n");
+            self.write("proc/cmdline", &image);
+        }
         for hook in [CONFIG, SECOND_CONFIG] {
             self.run_hook(hook);
             // A power cut also ends the boot before the watchdog's unit starts.

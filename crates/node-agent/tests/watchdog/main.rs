@@ -6,6 +6,7 @@
 mod configuration;
 mod faults;
 mod machine;
+mod trusted_boot;
 
 use api_types::agent::{UpgradeCode, UpgradeStage};
 use machine::{ASSESSMENT, CONFIG, Machine, SECOND_CONFIG, System};

@@ -181,6 +181,23 @@ mod watchdog {
     }
 
     #[test]
+    fn trusted_boot_falls_back_after_timeout_or_in_third_boot() {
+        for (events, reboots) in [("", 2), ("/Verifying+30:PowerCut/Verifying+90:PowerCut", 4)] {
+            let ending = play(&format!(
+                "TrustedUpgrade/Four/Worker/ImageStartsNoPod{events}"
+            ));
+            assert_eq!(state(&ending, "w1").0, "v1");
+            assert_eq!(ending.machines["w1"].fallbacks, 1);
+            assert_eq!(ending.machines["w1"].reboots, reboots);
+            assert_eq!(ending.machines["w2"].reboots, 0);
+        }
+        let ending = play("TrustedUpgrade/Single/ControlPlane/ImageStartsNoPod");
+        assert_eq!(state(&ending, "cp1"), ("v1", 1, false));
+        let ending = play("TrustedUpgrade/Four/Worker/Verifying+0:PowerCut");
+        assert_eq!(state(&ending, "w1"), ("v2", 0, false));
+    }
+
+    #[test]
     fn deletion_keeps_announced_fallback() {
         for (shape, node, events) in [
             ("Four/Worker", "w1", "Failed+30:Delete"),

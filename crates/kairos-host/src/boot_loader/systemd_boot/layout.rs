@@ -131,6 +131,12 @@ impl Layout {
         self.ukis.iter().find(|uki| uki.name == entry.uki)
     }
 
+    /// Returns `true` if the passive slot has a UKI, and an entry that has not used up its tries.
+    pub fn can_fall_back(&self) -> bool {
+        self.main_entry(Slot::Passive.as_ref())
+            .is_some_and(|entry| !entry.has_failed())
+    }
+
     /// Returns the entry with the default kernel command line. An interrupted change of its boot
     /// counter leaves two such entries. In that case, returns the entry that has not failed.
     pub(super) fn main_entry(&self, prefix: &str) -> Option<&Entry> {

@@ -3,6 +3,7 @@
 //! This code runs on a system that may be broken in any way, so it trusts nothing to work:
 //!
 //! - Every command and every write to a disk has a timeout. Reads, and writes to `/run`, have none.
+//!   Nor has a write to the EFI partition, where a second attempt would be a second writer.
 //! - What cannot be read has not changed. Otherwise, one I/O error would end the protection.
 //! - A note or a message that cannot be written never stops an action.
 //! - The power may fail between any two changes, so each is synced before the next, and the hook
@@ -13,16 +14,17 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::{fs, io};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use kairos_host::boot::{Boot, BootState};
+use kairos_host::boot_loader::Slot;
 use kairos_host::boot_loader::grub::Grub;
-use kairos_host::boot_loader::{BootLoader as _, Slot};
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use kairos_host::timeout::within;
 
 use super::Environment;
 use super::cluster::{self, Node};
+use super::fallback::{Fallback, PreviousImage};
 use super::rules::{
     Action, MAX_BOOTS, NodeState, Observation, Problem, Reason, Subject, Timeouts, restores_at_boot,
 };
@@ -52,6 +54,8 @@ pub(super) struct Guard<'a> {
     host: &'a HostRoot,
     commands: Commands,
     grub: Grub<'a>,
+    /// `None` for a configuration.
+    fallback: Option<Fallback<'a>>,
     notes: Notes<'a>,
     plan: Plan,
     boot_id: String,
@@ -66,6 +70,10 @@ impl<'a> Guard<'a> {
             host,
             commands: environment.commands.with_timeout(environment.timeout),
             grub: Grub::new(host),
+            fallback: match plan.change {
+                Change::Image { loader, .. } => Some(Fallback::new(host, loader)),
+                Change::Configuration { .. } => None,
+            },
             notes: Notes::for_change(host, &plan.change),
             boot_id: host.boot_id()?,
             plan,
@@ -83,7 +91,8 @@ impl<'a> Guard<'a> {
                 Subject::ConfigurationBeforeReboot
             }
             Change::Configuration { .. } => Subject::Configuration,
-            Change::Image { .. } => Subject::Image {
+            Change::Image { loader, .. } => Subject::Image {
+                loader,
                 // The status would take a boot of the previous image for one of the new image.
                 boots: match self.obsolete() {
                     Some(_) => 0,
@@ -125,7 +134,7 @@ impl<'a> Guard<'a> {
             ));
         }
         let fallback_owner = match change {
-            Change::Image { active, .. } if !self.has_other_image(Slot::Active, active) => {
+            Change::Image { .. } if !self.has_other_image(Slot::Active) => {
                 self.grub.fallback_owner()
             }
             Change::Image { .. } | Change::Configuration { .. } => None,
@@ -136,21 +145,21 @@ impl<'a> Guard<'a> {
             obsolete: self.obsolete(),
             fallback_owner,
             is_cancelled: self.has(Marker::Cancelled),
-            is_upgrading: self.grub.is_being_upgraded(),
+            is_upgrading: self
+                .fallback
+                .as_ref()
+                .is_some_and(Fallback::is_being_upgraded),
             is_stopping,
         }
     }
 
     fn obsolete(&self) -> Option<Reason> {
         let is_withdrawn = match &self.plan.change {
-            Change::Image {
-                active, passive, ..
-            } => {
+            Change::Image { .. } => {
                 if Boot::read(self.host).is_ok_and(|boot| boot.state != BootState::Active) {
                     return Some(Reason::OtherSystem);
                 }
-                self.has_other_image(Slot::Active, active)
-                    || self.has_other_image(Slot::Passive, passive)
+                self.has_other_image(Slot::Active) || self.has_other_image(Slot::Passive)
             }
             Change::Configuration { owner } => Marker::read(self.host, owner)
                 .is_ok_and(|marker| marker.is_none_or(Marker::is_final)),
@@ -166,10 +175,24 @@ impl<'a> Guard<'a> {
         Marker::read(self.host, owner).is_ok_and(|found| found == Some(marker))
     }
 
-    fn has_other_image(&self, slot: Slot, id: &str) -> bool {
-        self.grub
-            .image_id(slot)
-            .is_some_and(|found| found.to_string() != id)
+    fn has_other_image(&self, slot: Slot) -> bool {
+        let Change::Image {
+            loader,
+            active,
+            passive,
+            ..
+        } = &self.plan.change
+        else {
+            return false;
+        };
+        let planned = if slot == Slot::Active {
+            active
+        } else {
+            passive
+        };
+        loader
+            .image(self.host, slot)
+            .is_some_and(|found| found != *planned)
     }
 
     /// Returns `false` if the hook in this directory is known to be gone, or to have another plan.
@@ -215,23 +238,28 @@ impl<'a> Guard<'a> {
 
     /// Undoes the change, and reboots. There is only one attempt, whatever the boot loader does.
     fn fall_back(&self, problem: Problem) -> anyhow::Result<()> {
-        match self.plan.change {
-            Change::Image { .. } => {
-                self.grub
-                    .fall_back(&self.commands)
-                    // Some variables may be set, and have to be cleared if the node recovers.
-                    .inspect_err(|_| drop(self.grub.note_precaution()))
-                    .context("failed to select the previous image")?;
-                self.grub.forget_precaution();
-                // A hook that stays retires in the boot of the previous image.
-                self.tolerate(self.remove_hooks());
+        if let Some(fallback) = &self.fallback {
+            let previous = fallback.check()?;
+            // The check may take minutes.
+            ensure!(
+                self.obsolete().is_none() && !fallback.is_being_upgraded(),
+                "the node has changed during the check of its previous image"
+            );
+            if let PreviousImage::Defective(defect) = previous {
+                self.print(&format!(
+                    "this node {problem} with its new system, but keeps it, because the previous \
+                     image would not boot: {defect}"
+                ));
+                return self.remove_hooks();
             }
-            Change::Configuration { .. } => {
-                self.begin_restore(problem)?;
-                // GRUB and the stage `rootfs` read /oem before the hook can restore it. The hook
-                // repeats what fails here.
-                drop(self.restore());
-            }
+            fallback.select(&self.commands)?;
+            // A hook that stays retires in the boot of the previous image.
+            self.tolerate(self.remove_hooks());
+        } else {
+            self.begin_restore(problem)?;
+            // GRUB and the stage `rootfs` read /oem before the hook can restore it. The hook repeats
+            // what fails here.
+            drop(self.restore());
         }
         self.print(&format!("{} now", self.describe(problem)));
         self.save_journal();

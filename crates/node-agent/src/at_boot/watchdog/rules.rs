@@ -26,7 +26,7 @@ pub use kairos_host::boot_loader::grub::FallbackOwner;
 use strum::Display;
 
 pub use crate::host::notes::{Gateway, Verification};
-pub use crate::host::plan::Timeouts;
+pub use crate::host::plan::{Loader, Timeouts};
 
 /// Seconds since the boot. The wall clock may jump, so the watchdog never reads it.
 pub type Uptime = u64;
@@ -44,6 +44,8 @@ const ANNOUNCEMENT_SECONDS: u64 = 60;
 pub enum Subject {
     /// The image of an upgrade.
     Image {
+        /// The boot loader of the node.
+        loader: Loader,
         /// The boots that count against the image, including this one.
         boots: usize,
         /// What an earlier boot has recorded.
@@ -98,7 +100,7 @@ pub enum Problem {
     /// The timeout of the verification has expired.
     #[strum(to_string = "has not been verified")]
     NotVerified,
-    /// The node has used up [`MAX_BOOTS`]. See [`restores_at_boot`].
+    /// The node has used up [`MAX_BOOTS`].
     #[strum(to_string = "has restarted twice")]
     Restarted,
 }
@@ -225,9 +227,7 @@ impl Watchdog {
             return actions;
         }
         // Kairos clears the variables once it has booted, so each step sets them.
-        if matches!(self.subject, Subject::Image { boots, .. } if boots >= MAX_BOOTS)
-            && !seen.is_upgrading
-        {
+        if self.boots_with(Loader::Grub) >= MAX_BOOTS && !seen.is_upgrading {
             actions.push(Action::SetPrecaution);
         }
         if seen.is_stopping {
@@ -243,6 +243,14 @@ impl Watchdog {
 
     fn guards_image(&self) -> bool {
         matches!(self.subject, Subject::Image { .. })
+    }
+
+    /// Returns the boots that count against an image, or 0 unless the node has this boot loader.
+    fn boots_with(&self, wanted: Loader) -> usize {
+        match self.subject {
+            Subject::Image { loader, boots, .. } if loader == wanted => boots,
+            _ => 0,
+        }
     }
 
     /// Only the claim keeps another control-plane node from rebooting at the same time. So a node
@@ -308,6 +316,11 @@ impl Watchdog {
 
     /// Returns `None` if the node may stay in this state for as long as it likes.
     fn deadline(&self, node: NodeState) -> Option<Deadline> {
+        // systemd-boot has no variable for a precaution, and stops counting once systemd has
+        // started. So the boot that GRUB would give to the previous image ends at once.
+        if self.boots_with(Loader::SystemdBoot) > MAX_BOOTS {
+            return Some(Deadline::Undo(0, Problem::Restarted));
+        }
         let join = u64::from(self.timeouts.join);
         let verify = u64::from(self.timeouts.verify);
         let grace = self.grace();

@@ -169,7 +169,7 @@ fn report_blocker(blocker: WatchdogBlocker) -> StepResult {
 }
 
 fn report_without_watchdog(target: &Target<'_>) -> anyhow::Result<StepResult> {
-    Ok(watchdog::blocker_of_grub_fallback(target)?
+    Ok(watchdog::blocker_of_any_fallback(target)?
         .map(report_blocker)
         .unwrap_or_default())
 }
@@ -201,6 +201,8 @@ fn install_signed_files(
     })?;
     let arguments = signed_files::kernel_arguments(target);
     require(target, "kernel arguments", arguments)?;
+    // The watchdog of an earlier upgrade must not write to the EFI partition from now on.
+    watchdog::disarm(target);
     let installed = files.install(target).map_err(|error| {
         let cause = format!("The installation stopped: {error:#}. The running system is kept.");
         let next_step = "Check the EFI partition of the node, and retry.";
@@ -209,7 +211,7 @@ fn install_signed_files(
     let result = installed.and_then(|(before, findings)| {
         warnings.extend(installed::conclude(target, &before, findings)?);
         warnings.extend(record_upgrade(target));
-        Ok(with_warnings(report_without_watchdog(target)?, &warnings))
+        Ok(with_warnings(arm_watchdog(target)?, &warnings))
     });
     target.container.sync(&target.node_root);
     result

@@ -230,8 +230,8 @@ fn check_new_build(target: &Target<'_>, policy: &str, running: &RunningSystem) -
 }
 
 /// Checks that the new UKI has every kernel argument of the running UKI. If an argument is lost,
-/// the node may boot without a network, and no watchdog would bring it back. Passes if either UKI
-/// is missing, because [`SignedFiles::check`] rejects that.
+/// the node may be unable to unlock its disk, before any watchdog runs. Passes if either UKI is
+/// missing, because [`SignedFiles::check`] rejects that.
 pub(super) fn kernel_arguments(target: &Target<'_>) -> CheckResult {
     let image_arguments = || {
         let files = Layout::read(&target.image_root.join(DIRECTORY)).ok()?;

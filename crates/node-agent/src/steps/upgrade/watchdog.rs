@@ -6,13 +6,13 @@ use std::os::unix::fs::MetadataExt as _;
 use anyhow::Context as _;
 use api_types::agent::{MOUNTED_AGENT_PATH, NodeRole, WatchdogBlocker};
 use api_types::names::{ENV_NODE_NAME, ENV_VERIFY_TIMEOUT_SECONDS};
+use kairos_host::boot_loader::Slot;
 use kairos_host::boot_loader::grub::{self, Grub};
-use kairos_host::boot_loader::{BootLoader as _, Slot};
 
 use super::target::Target;
 use crate::host::files::{OEM, write_executable};
 use crate::host::notes::{Note, Notes};
-use crate::host::plan::{BINARY_FOR_IMAGE, Change, HOOK, Plan, Timeouts};
+use crate::host::plan::{Change, HOOK, Loader, Plan, Timeouts};
 use crate::host::{commands, hooks};
 use crate::steps::watchdog::{Trial, TrialError};
 
@@ -20,17 +20,18 @@ use crate::steps::watchdog::{Trial, TrialError};
 pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBlocker>> {
     let commands = commands::of_system(target.commands, &target.image_root);
     let has = |binary| commands.find(binary).is_some();
-    Ok(if let Some(blocker) = blocker_of_grub_fallback(target)? {
+    let is_grub = loader(target) == Loader::Grub;
+    Ok(if let Some(blocker) = blocker_of_any_fallback(target)? {
         Some(blocker)
     } else if !target.node_root.exists("run/systemd/system") || !has("systemctl") {
         Some(WatchdogBlocker::NoSystemd)
-    } else if !target.boot_loader().can_fall_back() {
+    } else if is_grub && !target.boot_loader().can_fall_back() {
         Some(WatchdogBlocker::OldKairos)
     } else if !has("curl") {
         Some(WatchdogBlocker::NoCurl)
     } else if !has("nsenter") {
         Some(WatchdogBlocker::NoNsenter)
-    } else if !has("mount") || grub::editor(&commands).is_none() {
+    } else if !has("mount") || is_grub && grub::editor(&commands).is_none() {
         Some(WatchdogBlocker::NoGrubTools)
     } else if !target.node_root.exists(OEM) {
         Some(WatchdogBlocker::OemReadOnly)
@@ -39,20 +40,23 @@ pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBloc
     })
 }
 
-/// Returns why GRUB's fallback entry cannot help this node, not even if an administrator selects
-/// it. The node reports this even if no watchdog was requested, because it determines the advice
-/// after a reboot timeout.
-pub(super) fn blocker_of_grub_fallback(
+/// Returns why the previous image cannot help this node, not even if an administrator selects it.
+/// The node reports this even if no watchdog was requested, because it determines the advice after
+/// a reboot timeout.
+pub(super) fn blocker_of_any_fallback(
     target: &Target<'_>,
 ) -> anyhow::Result<Option<WatchdogBlocker>> {
     let changes_kubernetes = target.node.kubernetes_minor() != target.image.kubernetes_minor();
-    if target.role()? == NodeRole::ControlPlane && changes_kubernetes {
-        return Ok(Some(WatchdogBlocker::KubernetesChange));
+    let is_blocked = target.role()? == NodeRole::ControlPlane && changes_kubernetes;
+    Ok(is_blocked.then_some(WatchdogBlocker::KubernetesChange))
+}
+
+fn loader(target: &Target<'_>) -> Loader {
+    if target.boot.is_trusted() {
+        Loader::SystemdBoot
+    } else {
+        Loader::Grub
     }
-    Ok(target
-        .boot
-        .is_trusted()
-        .then_some(WatchdogBlocker::TrustedBoot))
 }
 
 /// Returns a sentence that says why a node gets no watchdog.
@@ -85,7 +89,7 @@ pub(super) fn space_needed(target: &Target<'_>) -> u64 {
     agent.map_or(0, |agent| agent.len().div_ceil(1024))
 }
 
-/// Installs the watchdog, after kairos-agent has ended. Returns the blocker if it cannot be armed.
+/// Installs the watchdog, after the image is written. Returns the blocker if it cannot be armed.
 pub(super) fn arm(
     target: &Target<'_>,
     timeouts: Timeouts,
@@ -108,7 +112,7 @@ pub(super) fn arm(
         container: target.container,
         commands: &commands::of_system(target.commands, &target.image_root),
         host,
-        binary: BINARY_FOR_IMAGE,
+        binary: change.binary(),
         node: target.container.variable(ENV_NODE_NAME)?,
     };
     let network = format!("--net={}", host.display("proc/1/ns/net"));
@@ -149,28 +153,32 @@ fn install(target: &Target<'_>) -> anyhow::Result<Change> {
         )
     }));
 
-    let grub = Grub::new(host);
+    let loader = loader(target);
+    let image = |slot| {
+        let image = loader.image(host, slot);
+        image.with_context(|| format!("failed to read the {slot} image"))
+    };
+    let change = Change::Image {
+        loader,
+        active: image(Slot::Active)?,
+        passive: image(Slot::Passive)?,
+        boot: host.boot_id()?,
+    };
     let agent = fs::read(target.image_root.join(MOUNTED_AGENT_PATH))
         .with_context(|| format!("failed to read {MOUNTED_AGENT_PATH}"))?;
-    let copy = host.join(BINARY_FOR_IMAGE);
+    let binary = change.binary();
+    let copy = host.join(binary);
     // The earlier watchdog may still run, and replacing its binary keeps the partition writable.
     let is_current = fs::read(&copy).is_ok_and(|content| content == agent)
         && copy.metadata().is_ok_and(|file| file.mode() & 0o100 != 0);
-    if !is_current {
-        grub.with_writable_state(target.commands, || {
-            write_executable(&copy, &agent)
-                .with_context(|| format!("failed to write {BINARY_FOR_IMAGE}"))
-        })?;
+    let write =
+        || write_executable(&copy, &agent).with_context(|| format!("failed to write {binary}"));
+    match loader {
+        _ if is_current => {}
+        Loader::Grub => Grub::new(host).with_writable_state(target.commands, write)?,
+        Loader::SystemdBoot => write()?,
     }
-    let id = |slot| {
-        let id = grub.image_id(slot).map(|id| id.to_string());
-        id.with_context(|| format!("failed to read the {slot} image"))
-    };
-    Ok(Change::Image {
-        active: id(Slot::Active)?,
-        passive: id(Slot::Passive)?,
-        boot: host.boot_id()?,
-    })
+    Ok(change)
 }
 
 /// Stops the watchdog of an earlier operation, if any, and removes the notes of the last upgrade.

@@ -241,10 +241,9 @@ fn describe(
         let next_step = fallback
             .and_then(|_| entry.describe_fallback(name))
             .or(next_step);
-        let afterward = match node.and(entry.state) {
-            Some(NodeState::Down) => advice::for_down_node(purpose, name, entry),
-            _ => None,
-        };
+        let afterward = node
+            .filter(|_| entry.state == Some(NodeState::Down))
+            .and_then(|node| advice::for_down_node(purpose, node, entry));
         let rest = [facts, next_step, afterward];
         let rest = sentences(rest.iter().flatten().map(String::as_str));
         if rest.is_empty() {

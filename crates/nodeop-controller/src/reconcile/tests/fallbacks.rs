@@ -154,10 +154,6 @@ async fn reboot_timeout_explains_fallback() {
         ("", grub),
         ("NoSystemd", &without_systemd),
         (
-            "TrustedBoot",
-            "`kairos-agent bootentry --select fallback && reboot` on the node.",
-        ),
-        (
             "WatchdogArmed 1800s",
             "falls back after up to three power cycles.",
         ),
@@ -169,6 +165,20 @@ async fn reboot_timeout_explains_fallback() {
         let message = message(&down(report).await, "a");
         assert!(message.ends_with(advice), "{message}");
         assert_eq!(message.contains("reboot`"), advice.contains("reboot`"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reboot_timeout_names_command_of_trusted_boot() {
+    for report in ["", "NoCurl"] {
+        let mut world = rebooting(report).await;
+        let label = json!({"metadata": {"labels": {"kairos.io/trusted-boot": "true"}}});
+        world.patch(&node_path("a"), label);
+        world.set_ready("a", false);
+        run_for(&mut world, 400).await;
+        let advice = "`kairos-agent bootentry --select fallback && reboot` on the node.";
+        let message = message(&world, "a");
+        assert!(message.ends_with(advice), "{message}");
     }
 }
 

@@ -80,6 +80,18 @@ impl Story {
         self.timeouts.verify.into()
     }
 
+    /// With Trusted Boot, the image is booted a third time, only to fall back.
+    fn is_given_up(&self) -> bool {
+        matches!(
+            self.subject,
+            Subject::Image {
+                loader: Loader::SystemdBoot,
+                boots: 3..,
+                ..
+            }
+        )
+    }
+
     fn was_verified(&self) -> bool {
         matches!(
             self.subject,
@@ -99,8 +111,9 @@ fn subject() -> impl Strategy<Value = Subject> {
         Some(Verification::Done),
     ]);
     prop_oneof![
-        2 => (1..4_usize, verification)
-            .prop_map(|(boots, verification)| Subject::Image { boots, verification }),
+        2 => (select(vec![Loader::Grub, Loader::SystemdBoot]), 1..4_usize, verification).prop_map(
+            |(loader, boots, verification)| Subject::Image { loader, boots, verification }
+        ),
         1 => select(vec![Subject::Configuration, Subject::ConfigurationBeforeReboot]),
     ]
 }
@@ -201,7 +214,9 @@ proptest! {
         let last_connected = polls.iter().rfind(|poll| poll.is_connected()).map(|poll| poll.now);
         let is_image = matches!(story.subject, Subject::Image { .. });
         prop_assert!(last.seen.obsolete.is_none() && !(is_image && last.seen.is_upgrading));
-        if problem == Problem::NotVerified {
+        if problem == Problem::Restarted {
+            prop_assert!(story.is_given_up());
+        } else if problem == Problem::NotVerified {
             let joined = polls.iter().find(|poll| poll.seen.node == Pending).unwrap();
             prop_assert!(last.now >= joined.now + story.verify());
             prop_assert!(story.subject != Subject::ConfigurationBeforeReboot);
@@ -225,6 +240,7 @@ proptest! {
         mut story in story(undisturbed(&[NoResponse, NotJoined, Pending, Released])),
         away in prop::collection::vec((undisturbed(&[NoResponse, NotJoined]), 10..400_u64), 1..4),
     ) {
+        prop_assume!(!story.is_given_up());
         let has_ended = |poll: &Poll| poll.actions.iter().any(ends_process);
         while story.play().last().is_some_and(has_ended) {
             story.phases.pop();
@@ -268,6 +284,17 @@ proptest! {
             prop_assert_eq!(actions == [Action::Restore], is_due);
             prop_assert!(is_image || !actions.contains(&Action::Retire(Reason::Verified)));
         }
+    }
+
+    #[test]
+    fn trusted_boot_gives_up_third_boot_instead_of_precaution(
+        story in story(undisturbed(&[NoResponse, NotJoined, Pending, Released])),
+    ) {
+        let polls = story.play();
+        prop_assert_eq!(polls[0].problem() == Some(Problem::Restarted), story.is_given_up());
+        let is_grub = matches!(story.subject, Subject::Image { loader: Loader::Grub, .. });
+        let has_precaution = |poll: &Poll| poll.actions.contains(&Action::SetPrecaution);
+        prop_assert!(is_grub || !polls.iter().any(has_precaution));
     }
 
     #[test]
