@@ -42,6 +42,7 @@ jobs:
         - {test: vm_rollback, firmware: bios, kubernetes: kubelet}
         - {test: vm_files, firmware: bios, kubernetes: kubelet}
         - {test: vm_configuration, firmware: bios, kubernetes: kubelet}
+        - {test: vm_hangs, firmware: bios, kubernetes: kubelet}
         - {test: vm_trusted_boot, firmware: uefi, kubernetes: kubelet}
     runs-on: ubuntu-24.04
     timeout-minutes: 180

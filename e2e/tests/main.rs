@@ -53,6 +53,7 @@ mod nodes {
 mod vm {
     mod vm_configuration;
     mod vm_files;
+    mod vm_hangs;
     mod vm_rollback;
     mod vm_trusted_boot;
     mod vm_upgrade;

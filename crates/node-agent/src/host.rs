@@ -3,7 +3,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `hooks` | installs the cloud configs that act in later boots |
-//! | [`plan`] | tells the watchdog what to guard, in its hook |
+//! | [`plan`] | tells the watchdog what to guard, in its hook, which also resets a boot that hangs |
 //! | `notes` | what the watchdog remembers across boots, and reports to the steps |
 //! | `configuration` | saves and restores the configuration around a NodeOp's change |
 //! | `image_files` | gives the previous image its files in persistent directories back |

@@ -22,7 +22,7 @@ const SETTING: &str = "/etc/rancher/k3s/config.yaml.d/90-operator.yaml";
 const INVALID: &str = "#cloud-config\nusers:\n- name: admin\n  shell: [/bin/bash]\n";
 
 /// Returns a cloud config with one step.
-fn cloud_config(step: &Value) -> String {
+pub(crate) fn cloud_config(step: &Value) -> String {
     format!(
         "#cloud-config\n{}\n",
         json!({"stages": {"initramfs": [step]}})
@@ -118,7 +118,12 @@ async fn later_stages_change_network_only_in_next_boot() {
 }
 
 /// Runs the recipe with this cloud config and these changes of its spec.
-async fn roll_out(fixture: &mut Fixture, name: &str, config: &str, changes: Value) -> NodeStatus {
+pub(crate) async fn roll_out(
+    fixture: &mut Fixture,
+    name: &str,
+    config: &str,
+    changes: Value,
+) -> NodeStatus {
     let client = fixture.machine.client().clone();
     let secret = json!({"metadata": {"name": name}, "stringData": {"config.yaml": config}});
     objects::create(

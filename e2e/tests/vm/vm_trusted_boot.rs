@@ -16,13 +16,13 @@ const OTHER_KEY: &str = "v3.6.2";
 const OTHER_PCR_KEY: &str = "v3.6.3";
 
 /// Prints 1 if Secure Boot is enforced, and the number of unlocked partitions.
-const PROTECTION: &str = "
+pub(crate) const PROTECTION: &str = "
 echo $(od -An -tu1 -j4 /sys/firmware/efi/efivars/SecureBoot-*) $(lsblk -no TYPE | grep -c crypt)";
 /// Prints every file of the EFI partition with its size and modification time.
 const PARTITION: &str = "find /efi -type f -printf '%p %s %T@\\n' | sort";
 /// Prints the running version and slot, and the active and passive entries. Waits until the boot is
 /// complete, because systemd then removes the boot counter.
-const STATE: &str = "
+pub(crate) const STATE: &str = "
 systemctl is-system-running --wait > /dev/null
 . /etc/kairos-release
 cd /run/cos && slot=$(ls active_mode passive_mode 2> /dev/null)

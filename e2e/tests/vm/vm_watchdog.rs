@@ -134,7 +134,7 @@ async fn falls_back_unless_pods_start() {
 
 /// Checks that the node has failed, and that its message contains this text and names the image
 /// that it falls back to.
-fn has_failed(fixture: &Fixture, entry: &NodeStatus, expected: &[&str]) {
+pub(crate) fn has_failed(fixture: &Fixture, entry: &NodeStatus, expected: &[&str]) {
     let message = entry.message.as_deref().unwrap_or_default();
     assert_eq!(entry.phase, NodePhase::Failed, "{message}");
     for part in expected.iter().chain([&&*fixture.reported(INSTALLED)]) {

@@ -4,7 +4,8 @@
 //! The notes are on the persistent partition, in a directory that arming creates. A bad image may
 //! fill that partition, or not mount it. The watchdog then keeps a note in `/oem` instead, where it
 //! hides the first one. Otherwise the node would not count its crashes, and the status would say
-//! that the image has not booted.
+//! that the image has not booted. The timer runs before the persistent partition is mounted, so its
+//! notes are always in `/oem`.
 
 use std::fs;
 use std::io;
@@ -19,6 +20,8 @@ use crate::host::plan::Change;
 
 /// The directory in `/oem` for the notes that the persistent partition has not taken.
 pub(super) const SPARE_DIRECTORY: &str = ".rollback-watchdog";
+/// The directory of the notes about an upgrade.
+const IMAGE_DIRECTORY: &str = "/usr/local/.kairos/rollback-watchdog";
 /// Where the watchdog reports the [`Gateway`] in this boot, if its plan needs one.
 pub(crate) const GATEWAY_REPORT: &str = "/run/rollback-watchdog/network";
 /// Maximum number of characters from a note in a message.
@@ -43,6 +46,10 @@ pub(crate) enum Note {
     Incomplete,
     /// The end of the kubelet's log at the time of the fallback.
     Journal,
+    /// The number of boots in which the timer has run.
+    TimedBoots,
+    /// Exists if the timer has reset the machine.
+    Hung,
 }
 
 /// Whether the operator has verified a node that has joined with a new image.
@@ -81,7 +88,7 @@ pub(crate) struct Notes<'a> {
 
 impl<'a> Notes<'a> {
     pub(crate) fn for_image(host: &'a HostRoot) -> Self {
-        let directory = "/usr/local/.kairos/rollback-watchdog";
+        let directory = IMAGE_DIRECTORY;
         Self { host, directory }
     }
 
@@ -91,10 +98,8 @@ impl<'a> Notes<'a> {
     }
 
     pub(crate) fn for_change(host: &'a HostRoot, change: &Change) -> Self {
-        match change {
-            Change::Image { .. } => Self::for_image(host),
-            Change::Configuration { .. } => Self::for_configuration(host),
-        }
+        let directory = directory_of(change);
+        Self { host, directory }
     }
 
     /// Returns the directory on the persistent partition.
@@ -104,8 +109,12 @@ impl<'a> Notes<'a> {
 
     /// Returns the directory in `/oem`, which exists only if a note has needed it.
     pub(crate) fn spare_directory(&self) -> String {
-        let name = Path::new(self.directory).file_name().unwrap_or_default();
-        format!("/oem/{SPARE_DIRECTORY}/{}", name.display())
+        spare_directory(self.directory)
+    }
+
+    /// Returns the [`Self::spare_directory`] for a change.
+    pub(crate) fn spare_directory_of(change: &Change) -> String {
+        spare_directory(directory_of(change))
     }
 
     /// Returns the path of a note on the node, if it exists.
@@ -151,4 +160,16 @@ impl<'a> Notes<'a> {
         drop(spare.parent().map(fs::remove_dir));
         Ok(())
     }
+}
+
+fn directory_of(change: &Change) -> &'static str {
+    match change {
+        Change::Image { .. } => IMAGE_DIRECTORY,
+        Change::Configuration { .. } => CONFIGURATION_DIRECTORY,
+    }
+}
+
+fn spare_directory(directory: &str) -> String {
+    let name = Path::new(directory).file_name().unwrap_or_default();
+    format!("/oem/{SPARE_DIRECTORY}/{}", name.display())
 }

@@ -3,6 +3,10 @@
 //! The hook writes the plan and a systemd unit to `/run`, and the unit starts a copy of this
 //! binary. The watchdog keeps comparing its plan with the one in `/oem`, so removing that hook
 //! stops it, and so does the hook of a later operation.
+//!
+//! A boot that hangs before systemd never starts that unit. So the hook also starts a *timer*, in
+//! the first stage, where only a shell is at hand. The timer undoes nothing: it resets the machine,
+//! and the boot loader or the watchdog counts that boot like any other that has failed.
 
 use anyhow::Context as _;
 use kairos_host::boot_loader::grub::Grub;
@@ -13,6 +17,7 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::host::files::OEM;
+use crate::host::notes::{Note, Notes};
 
 /// The file name of the hook.
 pub(crate) const HOOK: &str = "95_rollback_watchdog.yaml";
@@ -31,6 +36,11 @@ const STATE_BINARY: &str = "/run/initramfs/cos-state/node-agent";
 /// The copy in the other cases. A NodeOp's hook has to run in a stage in which immucore hides the
 /// state partition. Trusted Boot has no such partition, and anybody can write to its EFI partition.
 pub(crate) const PERSISTENT_BINARY: &str = "/usr/local/.kairos/node-agent";
+
+/// The script of the timer. [`Plan::to_timer`] sets its variables.
+const TIMER: &str = include_str!("boot_timer.sh");
+/// The least time that a boot gets to reach systemd, which is the least `fallbackAfterSeconds`.
+const MIN_TIMER_SECONDS: u32 = 300;
 
 /// Everything that an operation tells its watchdog.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -180,9 +190,34 @@ ExecStart=/bin/sh -c 'exec {binary} watchdog watch'
         )
     }
 
-    /// Returns the cloud config that starts the watchdog. Its stage runs before systemd reads its
-    /// units, and before the stage in which other cloud configs usually write files.
+    /// Returns the script that starts the timer.
+    ///
+    /// A node gets twice `fallbackAfterSeconds` if nothing answers, and all tries of an image have
+    /// to fit into that time too. After an upgrade, the previous image is the last resort, so it may
+    /// take as long as it likes.
+    fn to_timer(&self) -> String {
+        let join = self.timeouts.join;
+        let (systems, seconds) = match self.change {
+            Change::Image { loader, .. } => match loader {
+                Loader::Grub => ("active", join),
+                Loader::SystemdBoot => ("active", (join / 3 * 2).max(MIN_TIMER_SECONDS)),
+            },
+            Change::Configuration { .. } => ("active passive", join),
+        };
+        let notes = Notes::spare_directory_of(&self.change);
+        let (count, hung) = (Note::TimedBoots, Note::Hung);
+        format!(
+            "seconds={seconds} systems='{systems}' hook=/{OEM}/{HOOK}\n\
+             count={notes}/{count} hung={notes}/{hung}\n\
+             {TIMER}"
+        )
+    }
+
+    /// Returns the cloud config that starts the timer and the watchdog. The stage of the latter runs
+    /// before systemd reads its units, and before the one in which other cloud configs usually write
+    /// files.
     pub fn to_hook(&self) -> String {
+        let timer = self.to_timer().trim_end().replace('\n', "\n          ");
         let unit = self.to_unit().trim_end().replace('\n', "\n            ");
         let plan = self.to_json();
         let binary = self.change.binary();
@@ -197,6 +232,11 @@ ExecStart=/bin/sh -c 'exec {binary} watchdog watch'
 # To keep the change that this watchdog guards, run: rm /{OEM}/{HOOK}
 name: Rollback watchdog
 stages:
+  rootfs.before:
+    - name: Reset the machine if this boot hangs
+      commands:
+        - |
+          {timer}
   initramfs.before:
     - name: Start the watchdog
       files:

@@ -267,6 +267,7 @@ fn upgrades_keep_one_copy_and_no_earlier_notes() {
     let notes = [
         "host/usr/local/.kairos/rollback-watchdog/verification",
         "host/oem/.rollback-watchdog/rollback-watchdog/verification",
+        "host/oem/.rollback-watchdog/rollback-watchdog/timed-boots",
     ];
     // Linux refuses the second remount while a replaced binary still runs.
     node.fake_command("mount", "#!/bin/sh\n[ $2 != remount,ro ]\n");
@@ -341,6 +342,19 @@ fn verify_reports_fallback_and_journal() {
         (outcome.status, outcome.termination),
         (1, message.replace("cluster.", log))
     );
+}
+
+#[test]
+fn verify_reports_hang_unless_later_boot_got_further() {
+    let node = TestNode::new();
+    node.boots("root=LABEL=COS_PASSIVE cos-img/filename=/cOS/passive.img upgrade_failure");
+    node.write("host/oem/.rollback-watchdog/rollback-watchdog/hung", "");
+    let report = node.run(&["verify"]).termination;
+    let expected = "FellBack v1; v2 hung early in its boot, and was reset. The node is back on v1.";
+    assert!(report.starts_with(expected), "{report}");
+    node.write("host/usr/local/.kairos/rollback-watchdog/boots", "boot\n");
+    let report = node.run(&["verify"]).termination;
+    assert!(report.contains("did not join"), "{report}");
 }
 
 #[test]

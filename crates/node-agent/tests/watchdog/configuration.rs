@@ -289,6 +289,25 @@ fn further_pod_saves_nothing_and_third_boot_restores() {
 
 #[test]
 #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn notes_of_timer_survive_restore_but_not_arming() {
+    let notes = "oem/.rollback-watchdog/configuration";
+    let machine = changed("0 absent");
+    machine.write(&format!("{notes}/hung"), "");
+    machine.write("event", CRASH);
+    for _ in 0..3 {
+        machine.boot();
+    }
+    let message = machine.step("confirm", OWNER).unwrap_err();
+    assert!(message.contains("has hung early in its boot"), "{message}");
+
+    machine.write(&format!("{notes}/timed-boots"), "3\n");
+    machine.write("api", "0 claimed\n");
+    assert_eq!(machine.step("arm", "default/next@2"), Ok(()));
+    assert!(!machine.path(notes).exists());
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
 fn retry_of_failed_command_does_not_save_damage() {
     let machine = changed("0 joined");
     machine.watch();

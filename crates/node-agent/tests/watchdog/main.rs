@@ -6,6 +6,7 @@
 mod configuration;
 mod faults;
 mod machine;
+mod timer;
 mod trusted_boot;
 
 use api_types::agent::{UpgradeCode, UpgradeStage};
@@ -535,4 +536,16 @@ mod verification {
         assert_eq!(machine.read(CONFIG), "");
         assert_eq!(machine.boot().0, System::Previous);
     }
+}
+
+#[test]
+fn count_of_timer_goes_with_hook() {
+    let machine = upgraded("0 joined");
+    machine.write(
+        "oem/.rollback-watchdog/rollback-watchdog/timed-boots",
+        "1\n",
+    );
+    let (_, output) = machine.boot();
+    leaves_alone(&machine, &output);
+    assert!(!machine.path("oem/.rollback-watchdog").exists());
 }

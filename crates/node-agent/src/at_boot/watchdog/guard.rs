@@ -108,7 +108,10 @@ impl<'a> Guard<'a> {
     /// failed.
     pub(super) fn restore_at_boot(&self) -> anyhow::Result<()> {
         if self.obsolete().is_none() && restores_at_boot(self.count_boot()) {
-            self.begin_restore(Problem::Restarted)?;
+            self.begin_restore(match self.notes.find(Note::Hung) {
+                Some(_) => Problem::Hung,
+                None => Problem::Restarted,
+            })?;
         }
         [Marker::Cancelled, Marker::Restoring]
             .into_iter()
@@ -316,7 +319,18 @@ impl<'a> Guard<'a> {
             self.change(&hook, |hook| unless_missing(fs::remove_file(hook)))
         };
         self.tolerate(remove(hooks::SECOND_DIRECTORY));
-        remove(OEM)
+        remove(OEM)?;
+        // Only the timer reads this note, which would leave a directory in the /oem of every node.
+        if let Some(count) = self.notes.find(Note::TimedBoots) {
+            self.tolerate(self.change(&count, |count| {
+                fs::remove_file(count)?;
+                // These fail if the directories have other notes.
+                let directories = count.ancestors().skip(1).take(2);
+                directories.for_each(|directory| drop(fs::remove_dir(directory)));
+                Ok(())
+            }));
+        }
+        Ok(())
     }
 
     /// Decides to restore and reboot. Fails if a Pod has confirmed the change since the last

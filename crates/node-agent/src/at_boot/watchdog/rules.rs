@@ -103,6 +103,9 @@ pub enum Problem {
     /// The node has used up [`MAX_BOOTS`].
     #[strum(to_string = "has restarted twice")]
     Restarted,
+    /// Like [`Self::Restarted`], and the timer has caused a restart.
+    #[strum(to_string = "has hung early in its boot")]
+    Hung,
 }
 
 /// Why the watchdog removes itself.

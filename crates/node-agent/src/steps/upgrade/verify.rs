@@ -41,9 +41,10 @@ pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
     let fallback = match state {
         BootState::Passive => {
             let problem = match notes.verification() {
-                // The watchdog runs in every boot of the new image.
-                None if notes.read(Note::Boots).is_empty() => "did not boot",
-                None => "did not join the cluster",
+                // The watchdog runs in every boot of the new image that reaches systemd.
+                None if !notes.read(Note::Boots).is_empty() => "did not join the cluster",
+                None if notes.find(Note::Hung).is_some() => "hung early in its boot, and was reset",
+                None => "did not boot",
                 Some(Verification::Pending) => "joined the cluster, but was not verified in time",
                 Some(Verification::Done) => "joined the cluster, but did not stay Ready",
             };
