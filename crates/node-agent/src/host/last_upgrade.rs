@@ -41,6 +41,9 @@ pub(crate) struct LastUpgrade {
     /// Identifies the files that were installed.
     pub build: String,
     pub previous: PreviousImage,
+    /// Whether the two slots have different minor versions of Kubernetes. A retry that writes no
+    /// slot cannot see that, because the node already runs the new one.
+    pub changes_kubernetes: bool,
     /// Hashes of the IDs of the active and the passive image.
     slots: [Option<Vec<u8>>; 2],
 }
@@ -51,12 +54,14 @@ impl LastUpgrade {
         request: &str,
         build: String,
         previous: PreviousImage,
+        changes_kubernetes: bool,
         loader: &dyn BootLoader,
     ) -> Self {
         Self {
             request: request.to_owned(),
             build,
             previous,
+            changes_kubernetes,
             slots: slots(loader),
         }
     }

@@ -131,6 +131,30 @@ fn watchdog_outlasts_timeout_of_verification() {
     );
 }
 
+/// The retry runs the new Kubernetes already, but would still fall back to the older one.
+#[test]
+fn retry_remembers_kubernetes_change() {
+    let mut node = test_node(FACTS);
+    node.variables = vec![("NODE_ROLE", "control-plane".to_owned())];
+    let release =
+        |minor| format!("KAIROS_VERSION=v{minor}\nKAIROS_SOFTWARE_VERSION=v1.{minor}.3\n");
+    node.write("image/etc/kairos-release", &release(34));
+    for running in [33, 34, 34] {
+        node.write("host/etc/kairos-release", &release(running));
+        let outcome = node.run(&["run", "active", "fallback-after=1800", "request=1", "--"]);
+        let report = outcome.termination;
+        assert!(report.starts_with("KubernetesChange; "), "{report}");
+        assert_eq!(outcome.agent.is_empty(), running == 34);
+        fs::remove_dir_all(node.path("image/sys/block")).ok();
+    }
+    node.write(
+        "image/etc/kairos-release",
+        &(release(34) + "KAIROS_NAME=x\n"),
+    );
+    let next = node.run(&["run", "active", "fallback-after=1800", "request=2", "--"]);
+    assert_eq!(next.termination, "WatchdogArmed 1800s");
+}
+
 /// The status recommends the previous image unless the report has this code.
 #[test]
 fn kubernetes_change_is_reported_without_watchdog() {

@@ -130,9 +130,10 @@ fn record_upgrade(target: &Target<'_>) -> Option<String> {
     } else {
         PreviousImage::Working
     };
+    let changes_kubernetes = watchdog::has_changed_kubernetes(target);
     let error = target
         .build_id()
-        .map(|build| LastUpgrade::new(request, build, previous, &*loader))
+        .map(|build| LastUpgrade::new(request, build, previous, changes_kubernetes, &*loader))
         .and_then(|upgrade| upgrade.write(&target.node_root))
         .err()?;
     Some(format!(
@@ -155,8 +156,13 @@ fn record_components(target: &Target<'_>, role: NodeRole) -> anyhow::Result<()> 
 
 /// Arms the watchdog if the upgrade asks for it, and returns the report about that.
 fn arm_watchdog(target: &Target<'_>) -> anyhow::Result<StepResult> {
+    // The node reports this even if no watchdog was requested, because it determines the advice
+    // after a reboot timeout.
+    if target.role()? == NodeRole::ControlPlane && watchdog::has_changed_kubernetes(target) {
+        return Ok(report_blocker(WatchdogBlocker::KubernetesChange));
+    }
     let Some(timeouts) = watchdog::timeouts(target) else {
-        return report_without_watchdog(target);
+        return Ok(StepResult::default());
     };
     Ok(match watchdog::arm(target, timeouts)? {
         None => watchdog_armed(timeouts.verify),
@@ -166,12 +172,6 @@ fn arm_watchdog(target: &Target<'_>) -> anyhow::Result<StepResult> {
 
 fn report_blocker(blocker: WatchdogBlocker) -> StepResult {
     StepResult::new(blocker, watchdog::describe(blocker))
-}
-
-fn report_without_watchdog(target: &Target<'_>) -> anyhow::Result<StepResult> {
-    Ok(watchdog::blocker_of_any_fallback(target)?
-        .map(report_blocker)
-        .unwrap_or_default())
 }
 
 fn with_warnings(mut result: StepResult, warnings: &[String]) -> StepResult {

@@ -11,6 +11,7 @@ use kairos_host::boot_loader::grub::{self, Grub};
 
 use super::target::Target;
 use crate::host::files::{OEM, write_executable};
+use crate::host::last_upgrade::LastUpgrade;
 use crate::host::notes::{Note, Notes};
 use crate::host::plan::{Change, HOOK, Loader, Plan, Timeouts};
 use crate::host::{commands, hooks};
@@ -21,34 +22,37 @@ pub(super) fn blocker(target: &Target<'_>) -> anyhow::Result<Option<WatchdogBloc
     let commands = commands::of_system(target.commands, &target.image_root);
     let has = |binary| commands.find(binary).is_some();
     let is_grub = loader(target) == Loader::Grub;
-    Ok(if let Some(blocker) = blocker_of_any_fallback(target)? {
-        Some(blocker)
-    } else if !target.node_root.exists("run/systemd/system") || !has("systemctl") {
-        Some(WatchdogBlocker::NoSystemd)
-    } else if is_grub && !target.boot_loader().can_fall_back() {
-        Some(WatchdogBlocker::OldKairos)
-    } else if !has("curl") {
-        Some(WatchdogBlocker::NoCurl)
-    } else if !has("nsenter") {
-        Some(WatchdogBlocker::NoNsenter)
-    } else if !has("mount") || is_grub && grub::editor(&commands).is_none() {
-        Some(WatchdogBlocker::NoGrubTools)
-    } else if !target.node_root.exists(OEM) {
-        Some(WatchdogBlocker::OemReadOnly)
-    } else {
-        None
-    })
+    Ok(
+        if target.role()? == NodeRole::ControlPlane && changes_kubernetes(target) {
+            Some(WatchdogBlocker::KubernetesChange)
+        } else if !target.node_root.exists("run/systemd/system") || !has("systemctl") {
+            Some(WatchdogBlocker::NoSystemd)
+        } else if is_grub && !target.boot_loader().can_fall_back() {
+            Some(WatchdogBlocker::OldKairos)
+        } else if !has("curl") {
+            Some(WatchdogBlocker::NoCurl)
+        } else if !has("nsenter") {
+            Some(WatchdogBlocker::NoNsenter)
+        } else if !has("mount") || is_grub && grub::editor(&commands).is_none() {
+            Some(WatchdogBlocker::NoGrubTools)
+        } else if !target.node_root.exists(OEM) {
+            Some(WatchdogBlocker::OemReadOnly)
+        } else {
+            None
+        },
+    )
 }
 
-/// Returns why the previous image cannot help this node, not even if an administrator selects it.
-/// The node reports this even if no watchdog was requested, because it determines the advice after
-/// a reboot timeout.
-pub(super) fn blocker_of_any_fallback(
-    target: &Target<'_>,
-) -> anyhow::Result<Option<WatchdogBlocker>> {
-    let changes_kubernetes = target.node.kubernetes_minor() != target.image.kubernetes_minor();
-    let is_blocked = target.role()? == NodeRole::ControlPlane && changes_kubernetes;
-    Ok(is_blocked.then_some(WatchdogBlocker::KubernetesChange))
+fn changes_kubernetes(target: &Target<'_>) -> bool {
+    target.node.kubernetes_minor() != target.image.kubernetes_minor()
+}
+
+/// Returns `true` if the previous image has another minor version of Kubernetes, once the slots are
+/// written. If they are still those of the last upgrade, the running system is not that image.
+pub(super) fn has_changed_kubernetes(target: &Target<'_>) -> bool {
+    changes_kubernetes(target)
+        || LastUpgrade::read(&target.node_root)
+            .is_some_and(|last| last.changes_kubernetes && last.is_current(&*target.boot_loader()))
 }
 
 fn loader(target: &Target<'_>) -> Loader {
