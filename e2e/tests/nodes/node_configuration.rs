@@ -30,7 +30,7 @@ async fn start(specs: impl IntoIterator<Item = NodeSpec>) -> (Arc<Cluster>, Real
     });
     Cluster::builder()
         .controllers([Spec::nodeop_with_priority()])
-        .start_with_nodes(&Vec::from_iter(specs))
+        .start_with_nodes(&specs.collect::<Vec<_>>())
         .await
         .unwrap()
 }
@@ -77,7 +77,7 @@ impl<'a> Directory<'a> {
                 .replace(EXAMPLE, self.path.to_str().unwrap())
                 .replace("=cloud-config", &format!("={}", self.name));
             let arguments = command.split(' ').skip(1).chain(["--namespace=default"]);
-            self.world.kubectl(&Vec::from_iter(arguments)).await;
+            self.world.kubectl(&arguments.collect::<Vec<_>>()).await;
         }
         let status = async || {
             let [node_op] = <[_; 1]>::try_from(self.node_ops().await).unwrap();
@@ -85,7 +85,7 @@ impl<'a> Directory<'a> {
         };
         wait::within(TIMEOUT, async || has_finished(&status().await)).await;
         let mut entries = status().await.node_statuses;
-        assert_eq!(Vec::from_iter(entries.keys()), [node]);
+        assert_eq!(entries.keys().collect::<Vec<_>>(), [node]);
         entries.remove(node).unwrap()
     }
 

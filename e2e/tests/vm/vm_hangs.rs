@@ -109,7 +109,7 @@ async fn hanging_image_and_configuration_undo_themselves() {
         times_shown(&fixture, RESET),
         fixture.booted().await.unwrap(),
     );
-    let hung = upgrade(&mut fixture, HANGS, 300).await;
+    let upgraded = upgrade(&mut fixture, HANGS, 300).await;
     let after_image = (
         times_shown(&fixture, RESET),
         fixture.booted().await.unwrap(),
@@ -120,7 +120,11 @@ async fn hanging_image_and_configuration_undo_themselves() {
     let message = configuration.message.unwrap();
     assert!(message.contains("has hung early in its boot"), "{message}");
     assert_eq!(after_configuration, (2, "v3.6.0 COS_ACTIVE".to_owned()));
-    has_failed(&fixture, &hung, &["hung early in its boot", "is back on"]);
+    has_failed(
+        &fixture,
+        &upgraded,
+        &["hung early in its boot", "is back on"],
+    );
     assert_eq!(after_image, (4, "v3.6.0 COS_PASSIVE".to_owned()));
 }
 

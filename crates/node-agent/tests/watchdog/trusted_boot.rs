@@ -122,7 +122,8 @@ fn bless_boot_does_not_undo_fallback() {
 
 #[test]
 fn defective_previous_image_is_never_selected() {
-    let defects: [(&str, fn(&Machine)); 4] = [
+    type Damage = fn(&Machine);
+    let defects: [(&str, Damage); 4] = [
         ("it is missing", |machine| {
             fs::remove_file(machine.path(PASSIVE)).unwrap();
         }),
