@@ -67,8 +67,7 @@ async fn stored_invalid_node_op_stays_writable() {
     let written = api
         .patch_status("stored", &merge, &Patch::Merge(&status))
         .await;
-    // Older API servers check the whole object when its status changes.
-    // docs/contributing/test-results.md says so.
+    // Older API servers check the whole object when its status changes. docs/tested.md says so.
     let is_newer = minor_version(&client).await >= 33;
     assert_eq!(written.is_ok(), is_newer, "{written:?}");
     // Earlier versions of this operator permitted an empty selector, so every API server must

@@ -67,6 +67,7 @@ const OTHER_PAGES: &[&str] = &[
     "docs/README.md",
     "docs/guarantees.md",
     "docs/migrate.md",
+    "docs/performance.md",
     "docs/system-upgrade-controller.md",
 ];
 /// Commands that would break later commands, or need an operation that has finished: the prefix of
