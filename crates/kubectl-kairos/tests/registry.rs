@@ -1,5 +1,5 @@
-//! Tests that `images` reaches registries the way Docker does. These tests run the binary, because
-//! credentials and proxies come from its environment.
+//! Tests that `images` reaches registries the way Docker does, and the API server through a proxy.
+//! These tests run the binary, because credentials and proxies come from its environment.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
@@ -11,7 +11,7 @@ use rustls::ServerConfig;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 use tokio_rustls::TlsAcceptor;
 
@@ -157,4 +157,61 @@ async fn honors_proxy_private_ca_and_docker_credentials() {
         found.contains(&format!("registry.invalid/kairos/hadron:{TAG}")),
         "{found}"
     );
+}
+
+/// Accepts the request of an HTTP or a SOCKS client for a tunnel, and returns its destination.
+async fn open_tunnel(stream: &mut TcpStream, scheme: &str) -> String {
+    if scheme == "http" {
+        let request = read_request(stream).await;
+        stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+        return request.split(' ').nth(1).unwrap().to_owned();
+    }
+    // RFC 1928: one method without authentication, and then a request with a domain name.
+    let (mut greeting, mut request) = ([0; 3], [0; 5]);
+    stream.read_exact(&mut greeting).await.unwrap();
+    stream.write_all(&[5, 0]).await.unwrap();
+    stream.read_exact(&mut request).await.unwrap();
+    let mut host = vec![0; request[4].into()];
+    stream.read_exact(&mut host).await.unwrap();
+    let port = stream.read_u16().await.unwrap();
+    let granted = [5, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    stream.write_all(&granted).await.unwrap();
+    format!("{}:{port}", String::from_utf8(host).unwrap())
+}
+
+#[tokio::test]
+async fn reaches_api_server_through_proxy_of_kubeconfig() {
+    for scheme in ["http", "socks5"] {
+        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("{scheme}://{}", proxy.local_addr().unwrap());
+        tokio::spawn(async move {
+            loop {
+                let (mut stream, _) = proxy.accept().await.unwrap();
+                assert_eq!(open_tunnel(&mut stream, scheme).await, "api.invalid:6443");
+                respond(stream).await;
+            }
+        });
+        let home = tempfile::tempdir().unwrap();
+        let cluster = json!({"server": "http://api.invalid:6443", "proxy-url": url});
+        let kubeconfig = json!({
+            "current-context": "a",
+            "clusters": [{"name": "a", "cluster": cluster}],
+            "contexts": [{"name": "a", "context": {"cluster": "a"}}],
+        });
+        fs::write(home.path().join("kubeconfig"), kubeconfig.to_string()).unwrap();
+        // The environment may name the same proxy, or another one.
+        for environment in ["", &url, "http://127.0.0.1:1"] {
+            let output = Command::new(env!("CARGO_BIN_EXE_kubectl-kairos"))
+                .args(["images", "--kubeconfig=kubeconfig"])
+                .arg("--registry=127.0.0.1:1/kairos")
+                .current_dir(home.path())
+                .env_clear()
+                .envs([("HTTPS_PROXY", environment), ("NO_PROXY", "127.0.0.1")])
+                .output();
+            let error = String::from_utf8(output.await.unwrap().stderr).unwrap();
+            // The plugin takes the name of this repository from the Node.
+            let expected = "failed to list the tags of 127.0.0.1:1/kairos/hadron";
+            assert!(error.contains(expected), "{url}, {environment}: {error}");
+        }
+    }
 }

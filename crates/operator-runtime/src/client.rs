@@ -35,12 +35,14 @@ impl Clients {
     /// Pod's service account. Reads files, sends nothing.
     pub async fn new(kubeconfig: Option<&Path>) -> anyhow::Result<Self> {
         let options = KubeConfigOptions::default();
-        let config = configuration(kubeconfig, &options).await.map_err(|error| {
+        let mut config = configuration(kubeconfig, &options).await.map_err(|error| {
             anyhow!(
                 "failed to find the API server: {error}; set --kubeconfig or KUBECONFIG, or run \
                  in a Pod with a service account"
             )
         })?;
+        // The controllers are compiled without kube's support for proxies.
+        ignore_proxy_of_environment(&mut config);
         Self::from_config(config)
     }
 
@@ -70,7 +72,7 @@ pub async fn configuration(
     let is_chosen = [&options.context, &options.cluster, &options.user]
         .iter()
         .any(|option| option.is_some());
-    let mut config = match path {
+    Ok(match path {
         Some(path) => {
             let file = Kubeconfig::read_from(path)?;
             Config::from_custom_kubeconfig(file, options).await?
@@ -78,14 +80,15 @@ pub async fn configuration(
         None if is_chosen => Config::from_kubeconfig(options).await?,
         // Like kubectl, use the service account in a Pod without a kubeconfig.
         None => Config::infer().await?,
-    };
-    // kube uses the proxy from the environment even for a server in `NO_PROXY`, and then fails
-    // because it is compiled without proxy support. Remove that proxy.
+    })
+}
+
+/// Removes a proxy that the configuration may have from `HTTPS_PROXY`, and not from its kubeconfig.
+pub fn ignore_proxy_of_environment(config: &mut Config) {
     let proxies = ["HTTPS_PROXY", "https_proxy"].map(|name| env::var(name).ok()?.parse().ok());
-    config.proxy_url = config
+    config
         .proxy_url
-        .filter(|proxy| !proxies.contains(&Some(proxy.clone())));
-    Ok(config)
+        .take_if(|proxy| proxies.contains(&Some(proxy.clone())));
 }
 
 /// Errors of a request to the API server. Their text names the request. The category is a metric

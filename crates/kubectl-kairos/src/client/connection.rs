@@ -13,7 +13,7 @@ use kube::api::{
 };
 use kube::config::{InferConfigError, KubeConfigOptions};
 use kube::{Api, Client, Config, Error, Resource, ResourceExt as _};
-use operator_runtime::client::{Clients, configuration, deadline};
+use operator_runtime::client::{Clients, configuration, ignore_proxy_of_environment, deadline};
 use operator_runtime::{shutdown, untrusted};
 use serde_json::Value;
 
@@ -56,7 +56,7 @@ impl Connection {
             user: flags.user.clone(),
         };
         let loading = configuration(flags.kubeconfig.as_deref(), &options);
-        let config = loading.await.map_err(|error| {
+        let mut config = loading.await.map_err(|error| {
             // Outside of a Pod, only the kubeconfig error is relevant.
             let kubeconfig_error = error
                 .downcast_ref::<InferConfigError>()
@@ -67,6 +67,10 @@ impl Connection {
                      KUBECONFIG."
             )
         })?;
+        // Unlike kube, kubectl does not send requests for this machine to `HTTPS_PROXY`.
+        if matches!(config.cluster_url.host(), Some("localhost" | "127.0.0.1" | "[::1]")) {
+            ignore_proxy_of_environment(&mut config);
+        }
         Self::new(config, flags, permissions)
     }
 
