@@ -1,4 +1,4 @@
-//! Warns of a system that a node may not be able to boot, although all tools have succeeded.
+//! Warns of a system that a node may not be able to boot or use, although all tools have succeeded.
 //!
 //! kairos-init takes the highest version among the directories in /lib/modules, creates the initrd
 //! for it, and links /boot/vmlinuz to that kernel if there is one. So if a Dockerfile replaces the
@@ -14,7 +14,7 @@ use super::root::Root;
 use super::system::{Listing, System};
 use crate::plan::{Plan, paths};
 
-/// A warning lists at most this many versions.
+/// A warning lists at most this many versions or programs.
 const MAX_LISTED: usize = 2;
 
 /// Returns the warning about the most serious problem of the built system, if it has one. There is
@@ -31,6 +31,27 @@ pub(super) fn warning(layout: &Layout, plan: &Plan) -> Result<Option<String>> {
 }
 
 fn check(system: &impl System, plan: &Plan) -> Option<String> {
+    boot_problem(system, plan).or_else(|| hidden_programs(system))
+}
+
+/// A node mounts its persistent partition at /usr/local, except for Kairos' NVIDIA models, which
+/// overlay it. /usr/local/sbin is left out, because Ubuntu's base image has `unminimize` there.
+fn hidden_programs(system: &impl System) -> Option<String> {
+    let release = Release::parse(&system.release_file(KAIROS_RELEASE));
+    let is_overlaid = release
+        .model()
+        .is_some_and(|model| model.starts_with("nvidia"));
+    let programs = Vec::from_iter(system.file_names("usr/local/bin"));
+    (!programs.is_empty() && !is_overlaid).then(|| {
+        format!(
+            "The image has programs in /usr/local/bin ({:.80}), which a node's persistent \
+             partition hides. Install them in /usr/bin.",
+            list(&programs)
+        )
+    })
+}
+
+fn boot_problem(system: &impl System, plan: &Plan) -> Option<String> {
     if !system.is_kairos() {
         return Some(
             "The image is not a Kairos image, so no node can be upgraded to it. Name a Kairos \
@@ -94,6 +115,6 @@ fn module_versions(system: &impl System) -> Vec<String> {
         .collect()
 }
 
-fn list(versions: &[String]) -> String {
-    versions[..versions.len().min(MAX_LISTED)].join(", ")
+fn list(names: &[String]) -> String {
+    names[..names.len().min(MAX_LISTED)].join(", ")
 }

@@ -13,7 +13,7 @@ use kube::api::{
 };
 use kube::config::{InferConfigError, KubeConfigOptions};
 use kube::{Api, Client, Config, Error, Resource, ResourceExt as _};
-use operator_runtime::client::{Clients, configuration, ignore_proxy_of_environment, deadline};
+use operator_runtime::client::{Clients, configuration, deadline, ignore_proxy_of_environment};
 use operator_runtime::{shutdown, untrusted};
 use serde_json::Value;
 
@@ -68,7 +68,10 @@ impl Connection {
             )
         })?;
         // Unlike kube, kubectl does not send requests for this machine to `HTTPS_PROXY`.
-        if matches!(config.cluster_url.host(), Some("localhost" | "127.0.0.1" | "[::1]")) {
+        if matches!(
+            config.cluster_url.host(),
+            Some("localhost" | "127.0.0.1" | "[::1]")
+        ) {
             ignore_proxy_of_environment(&mut config);
         }
         Self::new(config, flags, permissions)

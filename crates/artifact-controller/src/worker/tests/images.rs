@@ -158,7 +158,7 @@ fn two_kernels_warn() {
 
 /// Each case is a command that changes [`SYSTEM`], and the start of the expected warning.
 #[test]
-fn system_that_may_not_boot_warns() {
+fn system_that_may_not_work_warns() {
     let modules = "The image has the modules of 2 kernels in /lib/modules (6.1, 6.8)";
     for (change, warning) in [
         // `apt-get remove` leaves the directory of the modules, which kairos-init then chooses.
@@ -174,6 +174,10 @@ fn system_that_may_not_boot_warns() {
             "The image has no /boot/vmlinuz",
         ),
         ("rm boot/initrd", "The image has no /boot/initrd"),
+        (
+            "mkdir -p usr/local/bin; touch usr/local/bin/helm",
+            "The image has programs in /usr/local/bin (helm), which",
+        ),
     ] {
         for files in ["iso: true", ""] {
             let message = check_system(files, &[&format!("{SYSTEM}; {change}")]);
@@ -187,6 +191,19 @@ fn system_that_may_not_boot_warns() {
 fn usual_systems_get_no_warning() {
     for (name, change) in [
         ("Ubuntu", "true"),
+        (
+            "Ubuntu 22.04",
+            "mkdir -p usr/local/bin usr/local/sbin; touch usr/local/sbin/unminimize",
+        ),
+        (
+            "Hadron",
+            "mkdir -p usr/local/lib; ln -s /lib/firmware usr/local/lib/firmware",
+        ),
+        (
+            "Jetson",
+            "mkdir -p usr/local/bin; touch usr/local/bin/tool
+             echo KAIROS_MODEL=nvidia-jetson-agx-orin >> etc/kairos-release",
+        ),
         (
             "openSUSE",
             "touch usr/lib/modules/6.1/vmlinuz
