@@ -147,9 +147,7 @@ impl NodeOpUpgradeStatus {
                 node.state == FailedState::RolledBack && node.next_step != NextStep::CheckRegistry
             })
         };
-        if !self.node_statuses.keys().any(blames_image) {
-            return None;
-        }
+        let failed = self.node_statuses.keys().find(|name| blames_image(name))?;
         let nodes: Vec<&str> = self
             .node_statuses
             .iter()
@@ -157,18 +155,18 @@ impl NodeOpUpgradeStatus {
             .map(|(name, _)| name.as_str())
             .collect();
         let (named, others) = nodes.split_at(nodes.len().min(MAX_NAMES_IN_COMMAND));
-        let (subject, object) = match named {
+        let subject = match named {
             [] => return None,
-            [node] => (format!("The node {node} keeps"), "it"),
-            _ => ("Other nodes keep".to_owned(), "them"),
+            [node] => format!("{node} still runs"),
+            _ => "other nodes still run".to_owned(),
         };
         let rest = match others.len() {
             0 => String::new(),
             more => format!(", and likewise for the other {more} that have completed"),
         };
         Some(format!(
-            "{subject} the image, and could fall back to it from the next one. To roll {object} \
-             back first, run `kubectl kairos rollback {}`{rest}.",
+            "The image has failed on {failed}, but {subject} it. Before the next upgrade, run \
+             `kubectl kairos rollback {}`{rest}.",
             named.join(" ")
         ))
     }

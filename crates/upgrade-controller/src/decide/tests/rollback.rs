@@ -132,10 +132,10 @@ fn workload_that_stays_short_is_named() {
         COMPLETED,
         &format!("b: {{phase: Completed, warnings: [{warning}]}}"),
     );
-    let expected = "b. The damage is not over. Deployment web has no Ready Pod. The node a keeps \
-        the image, and could fall back to it from the next one. To roll it back first, run \
-        `kubectl kairos rollback a`. If the workload has a problem of its own, repair it and \
-        retry. Otherwise, set spec.image";
+    let expected = "b. The damage is not over. Deployment web has no Ready Pod. The image has \
+        failed on b, but a still runs it. Before the next upgrade, run \
+        `kubectl kairos rollback a`. If the workload has a problem \
+        of its own, repair it and retry. Otherwise, set spec.image";
     assert_eq!(fixture.state(), ["RollbackFailed", "Stalled"]);
     assert!(fixture.status().is_rolled_back("b"));
     assert!(
