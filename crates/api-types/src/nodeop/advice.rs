@@ -124,6 +124,11 @@ impl NextStep {
         match self {
             Self::Retry | Self::FollowCause | Self::Wait => None,
             Self::SetWorkingImage => Some("Set spec.image to a working image.".to_owned()),
+            Self::CheckPlacement => Some(
+                "A Pod that has moved may only need a node selector. Otherwise, set spec.image to \
+                 a working image."
+                    .to_owned(),
+            ),
             Self::CheckRegistry => Some(
                 "Check the Pod's image and its registry, and retry. If only upgraded nodes cannot \
                  pull it, fix spec.image."

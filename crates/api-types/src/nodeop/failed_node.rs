@@ -62,6 +62,8 @@ pub enum NextStep {
     Wait,
     /// Set another image, because a retry would install the one that the node has left.
     SetWorkingImage,
+    /// Like [`Self::SetWorkingImage`], unless a Pod has failed only because a drain has moved it.
+    CheckPlacement,
     /// Roll the node back by hand, which is right for either image, and set another image.
     RollBack,
 }
@@ -83,6 +85,9 @@ impl FailedNode {
                 NextStep::CheckRegistry
             }
             (FailedState::RolledBack, _) if is_still_down => NextStep::CheckWorkload,
+            (FailedState::RolledBack, _) if entry.reason == Some(NodeReason::WorkloadsNotReady) => {
+                NextStep::CheckPlacement
+            }
             (FailedState::RolledBack, _) | (FailedState::FellBack, None) => {
                 NextStep::SetWorkingImage
             }
@@ -260,7 +265,7 @@ mod tests {
         let warnings = json!([{"reason": "WorkloadsNotReady", "message": "m"}]);
         let warned = json!({"phase": "Completed", "warnings": warnings});
         for (rollback, expected) in [
-            (json!({"phase": "Completed"}), SetWorkingImage),
+            (json!({"phase": "Completed"}), CheckPlacement),
             (warned, CheckWorkload),
             (down.clone(), CheckWorkload),
         ] {
