@@ -10,11 +10,6 @@ use crate::nodeopupgrade::UpgradeDrainOptions;
 /// The subcommand of the node agent.
 const SUBCOMMAND: &str = "rollback";
 
-/// The next step after a rollback that has not helped. The previous image takes back only the files
-/// that Kairos has copied from the failed one.
-pub const CHECK_PERSISTENT_FILES: &str = "If the failed image is the cause, look for what its \
-    services have written, and for its files in /var. No rollback restores those (docs/rollback.md).";
-
 /// Which images a rollback undoes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RollbackScope {

@@ -7,7 +7,6 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use crate::concurrency::NodeCount;
-use crate::nodeop::NodeStatus;
 
 /// Longer than any duration that the schema accepts. It prevents overflows in time arithmetic.
 const MAX_DURATION: SignedDuration = SignedDuration::from_hours(20_000);
@@ -83,15 +82,6 @@ pub struct Rollout {
 }
 
 impl Rollout {
-    /// Returns what `excludeNodes` of a later NodeOp has for a node that is done. If new nodes are
-    /// included, that is its UID, so that a Node that registers again counts as new.
-    pub fn exclusion(&self, name: &str, entry: &NodeStatus) -> String {
-        match &entry.internal.node_uid {
-            Some(uid) if self.include_new_nodes => uid.clone(),
-            _ => name.to_owned(),
-        }
-    }
-
     /// Returns the seconds for which a node waits for workloads. 0 means that it does not.
     pub fn workload_timeout(&self) -> i32 {
         self.workload_timeout_seconds

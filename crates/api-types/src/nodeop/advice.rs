@@ -11,7 +11,11 @@ use super::{FallbackPhase, NextStep, NodeReason, NodeState, NodeStatus, NodeStep
 use crate::Purpose;
 use crate::agent::{NodeRole, UpgradeCode, WatchdogBlocker, code_of};
 use crate::detection::uses_trusted_boot;
-use crate::rollback::CHECK_PERSISTENT_FILES;
+
+/// The next step after a rollback that has not helped. The previous image takes back only the files
+/// that Kairos has copied from the failed one.
+const CHECK_PERSISTENT_FILES: &str = "If the failed image is the cause, look for what its \
+    services have written, and for its files in /var. No rollback restores those (docs/rollback.md).";
 
 /// Returns the next step for a node that is failing for this reason. `entry` still has its step,
 /// and already has its state. `None` if there is none, or if that of the expired wait applies.

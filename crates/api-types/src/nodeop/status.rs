@@ -12,7 +12,7 @@ use super::fallback::{FallbackPhase, NodeFallback};
 use super::image::ResolvedImage;
 use crate::agent::{NodeRole, UpgradeCode, code_of};
 use crate::node_reason::NodeReason;
-use crate::rollout::{Preview, RolloutStatus};
+use crate::rollout::{Preview, Rollout, RolloutStatus};
 
 /// The observed state of the operation, overall and per node.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -636,6 +636,15 @@ impl NodeStatus {
         self.phase == NodePhase::Failed
             && self.reason != Some(NodeReason::Replaced)
             && self.state.is_some_and(NodeState::is_changed)
+    }
+
+    /// Returns what `excludeNodes` of a later NodeOp has for this node, once it is done. If new nodes
+    /// are included, that is its UID, so that a Node that registers again counts as new.
+    pub fn exclusion(&self, name: &str, rollout: &Rollout) -> String {
+        match &self.internal.node_uid {
+            Some(uid) if rollout.include_new_nodes => uid.clone(),
+            _ => name.to_owned(),
+        }
     }
 
     /// Returns `true` if the node has passed its verification, and then failed for its workloads.

@@ -163,7 +163,7 @@ fn node_op(previous: &Operation) -> anyhow::Result<Value> {
     for (name, node) in &previous.status.node_statuses {
         spec.include_nodes.retain(|included| included != name);
         if node.phase == NodePhase::Completed {
-            spec.exclude_nodes.push(spec.rollout.exclusion(name, node));
+            spec.exclude_nodes.push(node.exclusion(name, &spec.rollout));
         } else {
             spec.include_nodes.push(name.clone());
         }

@@ -40,7 +40,7 @@ pub fn node_op(upgrade: &NodeOpUpgrade, settings: &BuildSettings) -> NodeOp {
         if entry.phase != NodePhase::Completed {
             include_nodes.push(node);
         } else if !entry.is_inherited() {
-            exclude_nodes.push(upgrade.spec.rollout.exclusion(&node, &entry));
+            exclude_nodes.push(entry.exclusion(&node, &upgrade.spec.rollout));
         }
     }
     let accepted = status.accepted.unwrap_or_default();
