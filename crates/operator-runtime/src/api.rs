@@ -256,8 +256,6 @@ impl Requests {
     pub async fn evict(&self, eviction: &Eviction) -> Result<()> {
         let namespace = eviction.metadata.namespace.as_deref().unwrap_or_default();
         let name = eviction.metadata.name.as_deref().unwrap_or_default();
-        // `Api::evict` of kube 5.0 misspells the field as `delete_options`, so the API server would
-        // ignore the UID precondition and the grace period.
         let body = json!(eviction).to_string().into_bytes();
         let options = eviction.delete_options.as_ref();
         let params = PostParams {
