@@ -20,6 +20,11 @@
 //! - [`wait`]: waits for an expected change.
 //! - [`world`]: a namespace for one test, and what tests do in it.
 
+#![allow(
+    clippy::missing_errors_doc,
+    reason = "only tests call this, and they print the error"
+)]
+
 mod binaries;
 pub mod chart;
 pub mod client;

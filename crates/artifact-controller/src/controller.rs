@@ -32,6 +32,10 @@ use reconcile::reconcile;
 
 /// Runs the controller until shutdown. It watches Pods and Jobs, and writes, only while this
 /// replica leads.
+///
+/// # Errors
+///
+/// Never fails, because failed requests are retried. The result is what the runtime expects.
 pub async fn run(runtime: Runtime, args: ControllerArgs) -> anyhow::Result<()> {
     let client = runtime.requests.client_without_retry();
     let metrics = runtime.metrics.register(Metrics::register);

@@ -11,6 +11,11 @@ use crate::worker::template;
 
 /// Renders the template in the file `dockerfile` with the values in the YAML file `values`, and
 /// prints the result.
+///
+/// # Errors
+///
+/// Fails if a file cannot be read, if the values are invalid, or if the template cannot be parsed
+/// or rendered.
 pub fn print_file(dockerfile: &Path, values: Option<&Path>) -> anyhow::Result<()> {
     let values = values.map(read_values).transpose()?.unwrap_or_default();
     let source = fs::read_to_string(dockerfile)

@@ -53,6 +53,10 @@ pub struct Boot {
 
 impl Boot {
     /// Reads the boot state and the kernel command line of `host`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `/proc/cmdline` exists, but cannot be read.
     pub fn read(host: &HostRoot) -> anyhow::Result<Self> {
         let command_line = host.read_text("proc/cmdline")?.unwrap_or_default();
         Ok(Self::new(&command_line, host))

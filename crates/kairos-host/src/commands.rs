@@ -90,7 +90,11 @@ impl Commands {
             })
     }
 
-    /// Runs a command, and returns its exit status. Fails only if it cannot be started.
+    /// Runs a command, and returns its exit status.
+    ///
+    /// # Errors
+    ///
+    /// Fails only if the command is missing, or cannot be started.
     pub fn status(&self, binary: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<ExitStatus> {
         let mut command = self.command(binary, args)?;
         let status = command.stdout(self.log.try_clone()?).status();
@@ -98,6 +102,10 @@ impl Commands {
     }
 
     /// Like [`Self::status`], and passes each line of the command's output to `inspect`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the command is missing or cannot be started, or if its output cannot be read.
     pub fn follow(
         &self,
         binary: &str,
@@ -125,6 +133,10 @@ impl Commands {
 
     /// Runs a command that must succeed. The error quotes its first line, which is where commands
     /// such as `mount` give the cause.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the command is missing, cannot be started, times out, or exits with an error.
     pub fn run(&self, binary: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<()> {
         let (status, output) = self.collect(binary, args)?;
         let mut lines = output.stderr.lines().chain(output.stdout.lines());
@@ -138,6 +150,10 @@ impl Commands {
     }
 
     /// Runs a command that must succeed, and returns its standard output.
+    ///
+    /// # Errors
+    ///
+    /// Fails in the same cases as [`Self::run`].
     pub fn output(&self, binary: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<String> {
         let (status, output) = self.collect(binary, args)?;
         output.stderr.lines().for_each(|line| self.log(line));

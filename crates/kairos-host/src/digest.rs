@@ -16,6 +16,10 @@ pub const FILE: &str = "etc/kairos-image-digest";
 const MAX_LENGTH: usize = 135;
 
 /// Reads the digest of the system at `root`. Returns `None` if the file is missing or malformed.
+///
+/// # Errors
+///
+/// Fails if the file exists, but cannot be read.
 pub fn read(root: &HostRoot) -> anyhow::Result<Option<String>> {
     let text = root.read_text(FILE)?.unwrap_or_default();
     Ok(Some(text.trim().to_owned()).filter(|text| is_digest(text)))
@@ -23,6 +27,10 @@ pub fn read(root: &HostRoot) -> anyhow::Result<Option<String>> {
 
 /// Records the digest in a system that is about to be installed. If the image already contains the
 /// file, the file is always removed, because it describes another image.
+///
+/// # Errors
+///
+/// Fails if the file cannot be removed or written.
 pub fn write(root: &HostRoot, digest: Option<&str>) -> anyhow::Result<()> {
     let path = root.join(FILE);
     let removed = fs::remove_file(&path).or_else(|error| match error.kind() {

@@ -44,6 +44,10 @@ impl Read for ToolOutput<'_> {
 }
 
 /// Returns the next line without its newline, or `None` at the end of the output.
+///
+/// # Errors
+///
+/// Returns the error of reading `output`. Long lines and invalid UTF-8 are no errors.
 pub fn read_line(output: &mut impl BufRead) -> io::Result<Option<String>> {
     let mut line = Vec::new();
     let mut limited = output.take(MAX_LINE_BYTES);

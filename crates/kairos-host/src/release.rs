@@ -37,6 +37,10 @@ pub struct Downgrade<'a> {
 impl Release {
     /// Reads the first release file below `root` that sets a version, or else the first one that
     /// mentions Kairos. The result is empty if there is none.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a release file exists, but cannot be read.
     pub fn read(root: &HostRoot) -> anyhow::Result<Self> {
         let mut without_version = Self::default();
         for file in FILES {

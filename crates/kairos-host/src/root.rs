@@ -30,6 +30,10 @@ pub struct HostRoot {
 
 impl HostRoot {
     /// Opens the host's root at `path`: its mount in this container, or `/proc/1/root`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `path` is not a directory that can be opened, or if the kernel is older than 5.6.
     pub fn open(path: &Path) -> anyhow::Result<Self> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let directory = openat(CWD, path, flags, Mode::empty())
@@ -59,6 +63,10 @@ impl HostRoot {
 
     /// Reads the first 64 KiB of a text file, without NUL bytes. Returns `None` if `path` does not
     /// lead to a regular file.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the file exists, but cannot be opened or read.
     pub fn read_text(&self, path: &str) -> anyhow::Result<Option<String>> {
         let failed = || format!("failed to read {}", self.display(path));
         // Opening a FIFO would block without NONBLOCK.
@@ -90,6 +98,10 @@ impl HostRoot {
     }
 
     /// Reads the host's current boot ID.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the host's `/proc` is not mounted, or if the ID is empty.
     pub fn boot_id(&self) -> anyhow::Result<String> {
         let failed = || format!("failed to read the boot ID from {}", self.display(BOOT_ID));
         let file = self
@@ -111,6 +123,10 @@ impl HostRoot {
     }
 
     /// Opens `path`, which is relative to the host's root.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of [`open_in_root`].
     pub fn open_file(&self, path: &str, flags: OFlags) -> Result<OwnedFd, Errno> {
         open_in_root(&self.directory, Path::new(path), flags, Mode::empty())
     }
@@ -127,6 +143,10 @@ fn require_openat2(error: Option<Errno>) -> anyhow::Result<()> {
 
 /// Opens `path` as if the directory `root` were `/`, so that no symlink can escape it. A new file
 /// gets the permissions in `mode`.
+///
+/// # Errors
+///
+/// Returns the error of openat2(2). That is `EAGAIN` if renames or mounts keep racing with it.
 pub fn open_in_root(
     root: &OwnedFd,
     path: &Path,

@@ -23,6 +23,10 @@ use crate::{node, pod};
 
 /// Runs the controller until shutdown. It watches and writes only while this replica is the leader.
 /// A Pod that is left behind at shutdown is replaced by the next process.
+///
+/// # Errors
+///
+/// Never fails, because failed requests are retried. The result is what the runtime expects.
 pub async fn run(runtime: Runtime, args: Args) -> anyhow::Result<()> {
     let metrics = runtime.metrics.register(Metrics::register);
     let (nodes, writer) = reflector::store();

@@ -14,6 +14,10 @@ use crate::values::{ANNOTATIONS, BOOT_STATE, IMAGE_DIGEST, RELEASE_LABELS};
 const MAX_VALUE_CHARACTERS: usize = 150;
 
 /// Derives the label and annotation values from the host's files.
+///
+/// # Errors
+///
+/// Fails if one of the host's files cannot be read, or if `/etc/kairos-release` has no Kairos keys.
 pub fn detect(host: &HostRoot) -> anyhow::Result<Values> {
     let release = Release::read(host)?;
     let mut values: Values = RELEASE_LABELS

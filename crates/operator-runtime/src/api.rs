@@ -60,6 +60,10 @@ impl<K> Namespaced for K where
 }
 
 /// Returns `None` if the object was changed or deleted since it was read.
+///
+/// # Errors
+///
+/// Returns any other error of `result`.
 pub fn unless_changed<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(error) if error.is_stale() => Ok(None),
@@ -120,6 +124,11 @@ impl Requests {
     }
 
     /// Awaits a read request, with a timeout. `action` completes "failed to …" in the error.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ApiError::TimedOut`] after the timeout, and [`ApiError::Failed`] if the connection
+    /// fails, the API server rejects the request, or its response cannot be parsed.
     pub async fn read<T>(
         &self,
         action: &str,
@@ -129,7 +138,12 @@ impl Requests {
         deadline(self.timeout, action, Box::pin(request)).await
     }
 
-    /// Sends a write request, with a timeout. Fails if this replica is no longer the leader.
+    /// Sends a write request, with a timeout.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ApiError::NotLeader`] if this replica is no longer the leader, and otherwise fails
+    /// like [`read`](Self::read).
     pub async fn write<T>(
         &self,
         action: &str,
@@ -143,6 +157,10 @@ impl Requests {
     }
 
     /// Gets a cluster-scoped object. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`read`](Self::read).
     pub async fn get<K>(&self, name: &str) -> Result<Option<K>>
     where
         K: Untrusted<DynamicType = (), Scope = ClusterResourceScope>,
@@ -153,6 +171,10 @@ impl Requests {
     }
 
     /// Like [`get`](Self::get), with all fields, for an object that must exist.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`read`](Self::read), and if the object does not exist.
     pub async fn get_existing<K>(&self, name: &str) -> Result<K>
     where
         K: Untrusted<DynamicType = (), Scope = ClusterResourceScope>,
@@ -163,6 +185,10 @@ impl Requests {
     }
 
     /// Gets an object in a namespace. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`read`](Self::read).
     pub async fn get_in<K: Namespaced + Untrusted>(
         &self,
         namespace: &str,
@@ -174,6 +200,10 @@ impl Requests {
     }
 
     /// Lists the matching objects of the whole cluster, or the first `params.limit` of them.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`read`](Self::read).
     pub async fn list<K: Untrusted<DynamicType = ()>>(
         &self,
         params: &ListParams,
@@ -184,6 +214,10 @@ impl Requests {
     }
 
     /// Lists the matching objects of a namespace, or the first `params.limit` of them.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`read`](Self::read).
     pub async fn list_in<K: Namespaced + Untrusted>(
         &self,
         namespace: &str,
@@ -216,6 +250,10 @@ impl Requests {
     }
 
     /// Returns the version of the API server, such as `v1.34.3`.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`read`](Self::read).
     pub async fn server_version(&self) -> Result<String> {
         let request = self.clients.api.apiserver_version();
         let version = self
@@ -230,7 +268,11 @@ impl Requests {
         self.clients.without_retry.clone()
     }
 
-    /// Creates an object. Fails if an object with this name exists.
+    /// Creates an object.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`write`](Self::write), and if an object with this name exists.
     pub async fn create_new<K: Namespaced + Serialize>(&self, wanted: &K) -> Result<()> {
         let action = format!("create {}", describe(wanted));
         let request = untrusted::send(&self.clients.api, post(wanted, &self.post_params()));
@@ -238,6 +280,10 @@ impl Requests {
     }
 
     /// Asks whether the API server would admit an object, without creating it.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`read`](Self::read). The error has the reason of an admission plugin or a quota.
     pub async fn dry_run<K: Namespaced + Serialize>(&self, wanted: &K) -> Result<()> {
         let params = PostParams {
             dry_run: true,
@@ -253,6 +299,11 @@ impl Requests {
 
     /// Evicts the Pod that `eviction` names. A 429 is returned at once, because it usually means
     /// that a PodDisruptionBudget forbids the eviction.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`write`](Self::write). That includes the denial by a PodDisruptionBudget, and a
+    /// Pod that is gone or has another UID.
     pub async fn evict(&self, eviction: &Eviction) -> Result<()> {
         let namespace = eviction.metadata.namespace.as_deref().unwrap_or_default();
         let name = eviction.metadata.name.as_deref().unwrap_or_default();
@@ -269,8 +320,12 @@ impl Requests {
             .await
     }
 
-    /// Creates `wanted`, or returns the existing object with its name. Fails only if such an object
-    /// exists but cannot be read.
+    /// Creates `wanted`, or returns the existing object with its name.
+    ///
+    /// # Errors
+    ///
+    /// Fails only if such an object exists, but cannot be read or has just been deleted. A rejected
+    /// creation is [`Creation::Failed`].
     pub async fn create<K: Namespaced + Serialize>(&self, wanted: &K) -> Result<Creation<K>> {
         let namespace = wanted.namespace().unwrap_or_default();
         let name = wanted.name_any();
@@ -299,6 +354,10 @@ impl Requests {
 
     /// Patches the object's status to `after`. Returns `None` if the object was changed or deleted
     /// since it was read, in which case the caller must observe and decide again.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`write`](Self::write), unless the object is gone or has changed.
     pub async fn write_status<K: Namespaced + HasStatus<Status: Serialize>>(
         &self,
         object: &K,
@@ -324,6 +383,10 @@ impl Requests {
     }
 
     /// Deletes the object with this name, if it still has this UID.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`write`](Self::write), unless the object is gone or has changed.
     pub async fn delete<K: Namespaced>(
         &self,
         namespace: &str,
@@ -339,6 +402,10 @@ impl Requests {
     }
 
     /// Deletes an object, unless it has changed since it was read.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`write`](Self::write), unless the object is gone or has changed.
     pub async fn delete_unchanged<K: Namespaced>(&self, object: &K) -> Result<()> {
         let params = DeleteParams::default().preconditions(Preconditions {
             uid: object.uid(),
@@ -365,6 +432,11 @@ impl Requests {
     /// Applies the patch that marks an object as finished in its annotations. If the API server
     /// denies the patch, for example because of an admission policy that is newer than the object,
     /// this publishes a Warning Event and succeeds.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`write`](Self::write), unless the patch is denied, or the object is gone or has
+    /// changed.
     pub async fn record_end<K: Namespaced>(&self, object: &K, patch: &Value) -> Result<()> {
         let action = format!("annotate {}", describe(object));
         let namespace = object.namespace();
@@ -386,6 +458,11 @@ impl Requests {
 
     /// Merges `patch` into an object if this replica leads. `action` completes "failed to …" in the
     /// error.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`write`](Self::write), also if the object is gone or a precondition in the patch
+    /// does not hold.
     pub async fn merge_patch<K: Resource<DynamicType = ()>>(
         &self,
         namespace: Option<&str>,

@@ -33,6 +33,10 @@ pub struct Clients {
 impl Clients {
     /// Returns clients for the given kubeconfig file, else for KUBECONFIG, ~/.kube/config or the
     /// Pod's service account. Reads files, sends nothing.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no usable kubeconfig or service account, or like [`Self::from_config`].
     pub async fn new(kubeconfig: Option<&Path>) -> anyhow::Result<Self> {
         let options = KubeConfigOptions::default();
         let mut config = configuration(kubeconfig, &options).await.map_err(|error| {
@@ -47,6 +51,10 @@ impl Clients {
     }
 
     /// Returns clients for a configuration.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a certificate, a key or a token is invalid, or if the proxy is not supported.
     pub fn from_config(mut config: Config) -> anyhow::Result<Self> {
         config.read_timeout = Some(READ_TIMEOUT);
         config.reset_reader_on_write = true;
@@ -65,6 +73,11 @@ impl Clients {
 
 /// Returns the configuration from this kubeconfig file, else from the files and accounts that
 /// kubectl would use.
+///
+/// # Errors
+///
+/// Fails if the kubeconfig cannot be read or lacks the chosen context, or if neither a kubeconfig
+/// nor a service account exists.
 pub async fn configuration(
     path: Option<&Path>,
     options: &KubeConfigOptions,
@@ -232,6 +245,10 @@ pub(crate) fn retry_after(status: &Status) -> Option<Duration> {
 
 /// Awaits an API call for at most `limit`. `what` completes "failed to …" in the error: a verb with
 /// its object, such as `create job default/a`.
+///
+/// # Errors
+///
+/// Returns [`ApiError::TimedOut`] after `limit`, and the call's own error as [`ApiError::Failed`].
 pub async fn deadline<T>(
     limit: Duration,
     what: impl Display,

@@ -116,6 +116,10 @@ impl Metrics {
     }
 
     /// Returns all metrics in the text format of Prometheus.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a collector fails to encode its metrics.
     pub fn encode(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
         encode(&mut text, &self.registry.lock())?;

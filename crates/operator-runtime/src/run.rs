@@ -55,6 +55,11 @@ pub struct Runtime {
 ///
 /// A controller that loses its Lease is dropped with everything that it has spawned. `build` then
 /// creates a new one, which stands by and can become the leader again, as in a new process.
+///
+/// # Errors
+///
+/// Fails if the log level or the identity is invalid, if the admin port is taken, if no API server
+/// is configured, or if the future from `build` fails.
 pub fn run(
     name: &'static str,
     version: &'static str,

@@ -5,6 +5,10 @@ use tokio_util::sync::CancellationToken;
 
 /// Returns a token that is cancelled by the first of these signals. Closing a terminal sends
 /// SIGHUP.
+///
+/// # Errors
+///
+/// Fails if a signal handler cannot be registered.
 pub fn from_signals() -> std::io::Result<CancellationToken> {
     let token = CancellationToken::new();
     for kind in [

@@ -36,6 +36,10 @@ pub enum Stored<K> {
 
 /// Returns the object, or the reason why it cannot be read. Returns `None` if the object does not
 /// exist.
+///
+/// # Errors
+///
+/// Fails like [`Requests::read`]. An object that does not fit its type is no error.
 pub async fn read<K: Namespaced>(
     requests: &Requests,
     namespace: &str,
@@ -46,6 +50,10 @@ pub async fn read<K: Namespaced>(
 
 /// Like [`read`], for an object that a watch or an earlier request has returned. Also returns
 /// `None` if an object with another UID now has the name.
+///
+/// # Errors
+///
+/// Fails like [`Requests::read`]. An object that does not fit its type is no error.
 pub async fn read_again<K: Namespaced>(
     requests: &Requests,
     shown: &impl Resource,
@@ -98,6 +106,10 @@ impl Unreadable {
     /// Reports why the object cannot be read, in its status and in an Event, unless the status
     /// already says so. The condition becomes False with this reason, and the rest of the status is
     /// preserved for when the object is readable again.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Requests::write`] if the status cannot be written.
     pub async fn reject<K: Namespaced>(
         &self,
         requests: &Requests,

@@ -59,6 +59,11 @@ pub(crate) use response::{RawEvent, RawWatch};
 pub type RequestResult = Result<http::Request<Vec<u8>>, kube::core::request::Error>;
 
 /// Gets an object by name. Returns `None` if it does not exist.
+///
+/// # Errors
+///
+/// Fails if the name is invalid, the request fails, or the response is no object. A malformed
+/// object is returned in its least safe state.
 pub async fn get<K: Untrusted>(api: &Api<K>, name: &str) -> kube::Result<Option<K>> {
     let request = Request::new(api.resource_url());
     let request = if K::metadata_api() {
@@ -74,7 +79,11 @@ pub async fn get<K: Untrusted>(api: &Api<K>, name: &str) -> kube::Result<Option<
     }
 }
 
-/// Gets all fields of an object, except for `managedFields`. A missing object is an error.
+/// Gets all fields of an object, except for `managedFields`.
+///
+/// # Errors
+///
+/// Fails if the object is missing, and like [`request`].
 pub async fn get_whole<T: Clone + DeserializeOwned + kube::Resource>(
     api: &Api<T>,
     name: &str,
@@ -84,6 +93,10 @@ pub async fn get_whole<T: Clone + DeserializeOwned + kube::Resource>(
 }
 
 /// Lists all matching objects, or the first `params.limit` of them.
+///
+/// # Errors
+///
+/// Fails if the request for a page fails, or if its response is not a complete list.
 pub async fn list<K: Untrusted>(api: &Api<K>, params: &ListParams) -> kube::Result<Vec<K>> {
     let limit = params.limit.and_then(|limit| usize::try_from(limit).ok());
     stream(api, params)
@@ -109,11 +122,19 @@ pub fn stream<K: Untrusted>(
 
 /// Returns an object as a controller would read it: with only the fields in [`Untrusted::FIELDS`].
 /// Tests build their fixtures with it, so that code which reads another field fails them.
+///
+/// # Errors
+///
+/// Fails if those fields do not fit the type.
 pub fn from_json<K: Untrusted>(object: &serde_json::Value) -> serde_json::Result<K> {
     fields::project(object.to_string().as_bytes(), K::FIELDS, None).and_then(serde_json::from_value)
 }
 
 /// Sends a request and parses the whole object in the response, except for `managedFields`.
+///
+/// # Errors
+///
+/// Fails like [`send`], and if the response does not fit `T`.
 pub async fn request<T: DeserializeOwned>(
     client: &Client,
     request: RequestResult,
@@ -126,6 +147,10 @@ pub async fn request<T: DeserializeOwned>(
 }
 
 /// Sends a write and ignores the object in the response.
+///
+/// # Errors
+///
+/// Fails if the request is invalid, the connection fails, or the API server rejects the request.
 pub async fn send(client: &Client, request: RequestResult) -> kube::Result<()> {
     let request = request.map_err(kube::Error::BuildRequest)?;
     client.request_text(request).await.map(drop)

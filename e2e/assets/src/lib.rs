@@ -25,6 +25,11 @@
 //! killed run leaves no entry that appears finished. All functions block, some for minutes on a
 //! cold cache, so async callers use `spawn_blocking`.
 
+#![allow(
+    clippy::missing_errors_doc,
+    reason = "only tests call this, and they print the error"
+)]
+
 mod apt;
 mod build;
 mod buildah;

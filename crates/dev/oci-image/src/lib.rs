@@ -8,6 +8,11 @@
 //!
 //! The types of the crate `oci-spec` contain hash maps, which would change the digest on every run.
 
+#![allow(
+    clippy::missing_errors_doc,
+    reason = "only tests call this, and they print the error"
+)]
+
 pub mod archive;
 mod image;
 

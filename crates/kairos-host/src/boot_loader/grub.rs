@@ -65,6 +65,10 @@ fn read_id(host: &HostRoot, path: &str) -> Option<ImageId> {
 /// Returns the path of the environment block whose `saved_entry` makes the host boot a system other
 /// than the active one by default, if there is such a block. The path is relative to the host's
 /// root.
+///
+/// # Errors
+///
+/// Fails if a block exists, but cannot be read.
 pub fn block_with_other_default(host: &HostRoot) -> anyhow::Result<Option<&'static str>> {
     for path in ENVIRONMENTS {
         if let Some(block) = host.read_text(path)? {

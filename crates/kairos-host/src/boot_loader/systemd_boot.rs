@@ -55,6 +55,10 @@ impl<'a> SystemdBoot<'a> {
     }
 
     /// Reads the EFI partition and the variables of the boot loader.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a file or a variable exists, but cannot be read.
     pub fn layout(&self) -> anyhow::Result<Layout> {
         Layout::read(&self.host.join(PARTITION))?.with_variables(&self.host.join(VARIABLES))
     }
@@ -67,6 +71,11 @@ impl<'a> SystemdBoot<'a> {
 
     /// Keeps the system in the slot `running` as the passive one, and installs `new` as the active
     /// one. If this fails or is killed, the host boots either the running system or the new one.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the partition cannot be read, remounted or written, if a copy differs from its
+    /// original, or if another entry would precede the new one.
     pub fn upgrade(
         &self,
         commands: &Commands,

@@ -90,6 +90,10 @@ pub trait Kernel {
     fn disk_usage(&self, path: &Path) -> Option<u64>;
 
     /// Makes `directory` the root of this process, and returns its new path.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the directory is missing, or if the process lacks `CAP_SYS_CHROOT`.
     fn change_root(&self, directory: &Path) -> io::Result<PathBuf>;
 
     /// Writes the cached data of the file system at `directory` to its disk.

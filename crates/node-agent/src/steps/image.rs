@@ -36,6 +36,10 @@ pub struct ImageArgs {
 }
 
 /// Copies this binary to a file, so that containers with other images can run it.
+///
+/// # Errors
+///
+/// Fails if this binary's file cannot be found or read, or if the target cannot be written.
 pub fn copy(args: &CopyArgs) -> anyhow::Result<()> {
     let own = env::current_exe().context("failed to find this binary's own file")?;
     std::fs::copy(&own, &args.to)

@@ -91,6 +91,11 @@ impl Schedule {
 }
 
 /// Runs the step until the host has rebooted, the deadline has passed, or SIGTERM arrives.
+///
+/// # Errors
+///
+/// Fails if the host rejects the request or the reset, or if SIGTERM arrives while the host shuts
+/// down. The kubelet then restarts the container.
 pub fn run(args: &RebootArgs) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

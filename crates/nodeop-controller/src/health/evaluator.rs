@@ -123,6 +123,10 @@ impl Evaluation {
 }
 
 /// The main function of the child process.
+///
+/// # Errors
+///
+/// Fails if the limits cannot be set, or if the pipes to the controller break.
 pub fn run_child() -> io::Result<()> {
     let limit = |soft: u64, hard: u64| Rlimit {
         current: Some(soft),

@@ -60,6 +60,10 @@ pub struct Layout {
 
 impl Layout {
     /// Reads the directory.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a file or a directory exists, but cannot be read.
     pub fn read(directory: &Path) -> anyhow::Result<Self> {
         let read = || -> std::io::Result<Self> {
             let mut layout = Self {
