@@ -16,12 +16,11 @@ use kairos_host::root::HostRoot;
 use strum::{Display, EnumString};
 
 use crate::host::files::unless_missing;
-use crate::host::plan::Change;
 
 /// The directory in `/oem` for the notes that the persistent partition has not taken.
 pub(super) const SPARE_DIRECTORY: &str = ".rollback-watchdog";
 /// The directory of the notes about an upgrade.
-const IMAGE_DIRECTORY: &str = "/usr/local/.kairos/rollback-watchdog";
+pub(super) const IMAGE_DIRECTORY: &str = "/usr/local/.kairos/rollback-watchdog";
 /// Where the watchdog reports the [`Gateway`] in this boot, if its plan needs one.
 pub(crate) const GATEWAY_REPORT: &str = "/run/rollback-watchdog/network";
 /// Maximum number of characters from a note in a message.
@@ -97,11 +96,6 @@ impl<'a> Notes<'a> {
         Self { host, directory }
     }
 
-    pub(crate) fn for_change(host: &'a HostRoot, change: &Change) -> Self {
-        let directory = directory_of(change);
-        Self { host, directory }
-    }
-
     /// Returns the directory on the persistent partition.
     pub(crate) fn directory(&self) -> &'static str {
         self.directory
@@ -110,11 +104,6 @@ impl<'a> Notes<'a> {
     /// Returns the directory in `/oem`, which exists only if a note has needed it.
     pub(crate) fn spare_directory(&self) -> String {
         spare_directory(self.directory)
-    }
-
-    /// Returns the [`Self::spare_directory`] for a change.
-    pub(crate) fn spare_directory_of(change: &Change) -> String {
-        spare_directory(directory_of(change))
     }
 
     /// Returns the path of a note on the node, if it exists.
@@ -162,14 +151,8 @@ impl<'a> Notes<'a> {
     }
 }
 
-fn directory_of(change: &Change) -> &'static str {
-    match change {
-        Change::Image { .. } => IMAGE_DIRECTORY,
-        Change::Configuration { .. } => CONFIGURATION_DIRECTORY,
-    }
-}
-
-fn spare_directory(directory: &str) -> String {
+/// Returns the directory in `/oem` that stands in for one on the persistent partition.
+pub(super) fn spare_directory(directory: &str) -> String {
     let name = Path::new(directory).file_name().unwrap_or_default();
     format!("/oem/{SPARE_DIRECTORY}/{}", name.display())
 }

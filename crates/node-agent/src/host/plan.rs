@@ -9,6 +9,7 @@
 //! and the boot loader or the watchdog counts that boot like any other that has failed.
 
 use anyhow::Context as _;
+use api_types::agent::CONFIGURATION_DIRECTORY;
 use kairos_host::boot_loader::grub::Grub;
 use kairos_host::boot_loader::systemd_boot::SystemdBoot;
 use kairos_host::boot_loader::{BootLoader, ImageId, Slot};
@@ -17,7 +18,7 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::host::files::OEM;
-use crate::host::notes::{Note, Notes};
+use crate::host::notes::{IMAGE_DIRECTORY, Note, Notes, spare_directory};
 
 /// The file name of the hook.
 pub(crate) const HOOK: &str = "95_rollback_watchdog.yaml";
@@ -120,6 +121,14 @@ pub struct Probe {
 }
 
 impl Change {
+    /// Returns the notes about this change.
+    pub(crate) fn notes<'a>(&self, host: &'a HostRoot) -> Notes<'a> {
+        match self {
+            Self::Image { .. } => Notes::for_image(host),
+            Self::Configuration { .. } => Notes::for_configuration(host),
+        }
+    }
+
     /// Returns the path of the binary that guards this change.
     pub fn binary(&self) -> &'static str {
         match self {
@@ -204,7 +213,10 @@ ExecStart=/bin/sh -c 'exec {binary} watchdog watch'
             },
             Change::Configuration { .. } => ("active passive", join),
         };
-        let notes = Notes::spare_directory_of(&self.change);
+        let notes = spare_directory(match self.change {
+            Change::Image { .. } => IMAGE_DIRECTORY,
+            Change::Configuration { .. } => CONFIGURATION_DIRECTORY,
+        });
         let (count, hung) = (Note::TimedBoots, Note::Hung);
         format!(
             "seconds={seconds} systems='{systems}' hook=/{OEM}/{HOOK}\n\

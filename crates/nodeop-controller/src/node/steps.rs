@@ -37,7 +37,6 @@ use crate::workloads::fail_nodes::{Afterward, StepVerdict, Suspect};
 use crate::workloads::soak;
 
 pub(crate) use finish::uncordon_last_nodes;
-pub(super) use pods::MIN_AGE;
 
 /// What the step of one node has led to.
 pub(crate) enum NodeUpdate {

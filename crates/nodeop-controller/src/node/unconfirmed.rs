@@ -20,12 +20,11 @@ use operator_runtime::api::{Creation, Result};
 use crate::annotations::claims::{self, Owner, cordoned_by};
 use crate::cleanup;
 use crate::context::Context;
-use crate::node::steps::MIN_AGE;
 use crate::objects::job_name;
 use crate::objects::watchdog::{Resolution, resolving_pod};
 use crate::observe::admission::explain_error;
 use crate::state::explanation::Explanation;
-use crate::state::observed::{controller, failure, is_lost, label, result, state};
+use crate::state::observed::{MIN_AGE, controller, failure, is_lost, label, result, state};
 use crate::state::placement::has_substitute;
 
 /// What the container that confirms or cancels a change may be waiting for.

@@ -12,10 +12,15 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
     ManagedFieldsEntry, ObjectMeta, OwnerReference,
 };
+use k8s_openapi::jiff::SignedDuration;
 use kube::Resource;
 
 use crate::state::explanation::Explanation;
 use crate::state::image::Pull;
+
+/// Age at which the status explains why a Pod has not started. A Pod that the kubelet has given up
+/// on is replaced at the same age.
+pub(crate) const MIN_AGE: SignedDuration = SignedDuration::from_secs(15);
 
 /// Reasons of containers whose image cannot be pulled. Source: `pkg/kubelet/images/types.go` in
 /// Kubernetes.

@@ -74,7 +74,7 @@ impl<'a> Guard<'a> {
                 Change::Image { loader, .. } => Some(Fallback::new(host, loader)),
                 Change::Configuration { .. } => None,
             },
-            notes: Notes::for_change(host, &plan.change),
+            notes: plan.change.notes(host),
             boot_id: host.boot_id()?,
             plan,
         })

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::disruption::{give_up_slot, replaced};
 use super::fallback::await_fallback;
-use super::pods::{self, MIN_AGE};
+use super::pods;
 use super::verify::after_verification;
 use crate::annotations::{claims, marks};
 use crate::cleanup;
@@ -29,8 +29,8 @@ use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, role, set_warning};
 use crate::state::explanation::Explanation;
 use crate::state::observed::{
-    DEADLINE_IN_THE_PAST, JobResult, Progress, annotation, describe_failure, is_ended, job_result,
-    progress, result, running_sidecar, state,
+    DEADLINE_IN_THE_PAST, JobResult, MIN_AGE, Progress, annotation, describe_failure, is_ended,
+    job_result, progress, result, running_sidecar, state,
 };
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::timeouts::{JOB_CREATION_SECONDS, TERMINATION_SECONDS};

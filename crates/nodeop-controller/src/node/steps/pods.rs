@@ -16,12 +16,8 @@ use crate::observe::admission::explain_rejection;
 use crate::observe::pod_events::PodEvents;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
-use crate::state::observed::{Progress, failure, progress, result, state};
+use crate::state::observed::{MIN_AGE, Progress, failure, progress, result, state};
 use crate::state::reason::WaitReason;
-
-/// Age at which the status explains why a Pod has not started. A Pod that the kubelet has given up
-/// on is replaced at the same age.
-pub(crate) const MIN_AGE: SignedDuration = SignedDuration::from_secs(15);
 
 /// The result of [`create_pod`].
 pub(super) enum Created {

@@ -10,7 +10,7 @@ use operator_runtime::names::short_hash;
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::pods::{self, Created, MIN_AGE};
+use super::pods::{self, Created};
 use crate::annotations::marks;
 use crate::cleanup;
 use crate::node::control_plane::unconfirmed_role;
@@ -19,7 +19,7 @@ use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, has_preflight, set_warning};
 use crate::state::image::{self, Observation, Pull, Request, Verdict};
 use crate::state::observed::{
-    Progress, annotation, describe_failure, failed_result, is_lost, progress, pull,
+    MIN_AGE, Progress, annotation, describe_failure, failed_result, is_lost, progress, pull,
 };
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::timeouts::restart_preflight;

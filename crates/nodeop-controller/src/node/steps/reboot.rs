@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
 use super::disruption::{Preparation, rebooted, replaced, satisfy_preconditions};
-use super::pods::{self, Created, MIN_AGE};
+use super::pods::{self, Created};
 use crate::annotations::claims::{self, NodeEvent};
 use crate::cleanup;
 use crate::drain;
@@ -17,7 +17,7 @@ use crate::node::preconditions::{self, Check, NodeAction, Unmet, has_rebooted};
 use crate::objects::{RebootDeadline, reboot_pod, reboot_pod_name};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, set_warning, warning};
-use crate::state::observed::{Progress, is_lost, progress};
+use crate::state::observed::{MIN_AGE, Progress, is_lost, progress};
 use crate::state::reason::WaitReason;
 
 /// Prepares the node for its reboot. If it has got new Pods since its drain, it is drained again.

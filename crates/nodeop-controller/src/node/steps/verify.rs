@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
-use super::pods::{self, Created, MIN_AGE};
+use super::pods::{self, Created};
 use super::reboot::record_reports;
 use crate::annotations::claims::{self, cordoned_by};
 use crate::annotations::marks;
@@ -20,7 +20,9 @@ use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, set_warning, warning};
 use crate::state::explanation::Explanation;
-use crate::state::observed::{Progress, annotation, describe_failure, is_lost, progress, state};
+use crate::state::observed::{
+    MIN_AGE, Progress, annotation, describe_failure, is_lost, progress, state,
+};
 use crate::state::placement::has_substitute;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::stall::is_stalled;
