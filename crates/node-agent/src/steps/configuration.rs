@@ -355,8 +355,8 @@ fn undone(args: &ConfigurationArgs, container: &Container<'_>, host: &HostRoot) 
     wait_for_restore(args, container, host)
         .err()
         .unwrap_or_else(|| {
-            let cause =
-                format!("The NodeOp had cancelled the change or lost its claim. {RESTORED}");
+            let cause = "The node has undone the change, because the NodeOp had cancelled it or \
+                lost its claim.";
             Failure::new(cause, "To apply the change, create the NodeOp again.")
         })
 }

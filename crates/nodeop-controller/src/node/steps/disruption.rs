@@ -24,6 +24,7 @@ use crate::observe::capacity::other_nodes_not_ready;
 use crate::observe::owning_upgrade::Hold;
 use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::state::entry::{StepOutcome, role, set_warning};
+use crate::state::explanation::Explanation;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::{stall, timeouts};
 use crate::workloads::before_command::DrainState;
@@ -272,6 +273,18 @@ async fn claim(
 ) -> Result<Option<StepOutcome>> {
     if action == NodeAction::Command && claimed_by(node).is_none() {
         return claim_first(reconcile, node, entry).await;
+    }
+    // The watchdog of a guarded change ends with the claim, and a new claim would not bring it back.
+    if action == NodeAction::Reboot
+        && claimed_by(node).is_none()
+        && reconcile.node_op.spec.fallback_after_seconds.is_some()
+    {
+        let why = Explanation::new(
+            "The node has lost its claim, which ends its watchdog, so it was not rebooted.",
+            "Before its next reboot, check what the command has written since.",
+        );
+        let reason = FailureReason::Unresolved(WaitReason::FallbackPending);
+        return Ok(Some(StepOutcome::Failed(reason, why)));
     }
     write_claim(reconcile, node, entry, RecordChange::Keep)
         .await

@@ -589,6 +589,19 @@ mod configuration {
         }
     }
 
+    /// The watchdog has ended with the claim, and the command may have written files since.
+    #[tokio::test(start_paused = true)]
+    async fn node_that_has_lost_its_claim_is_not_rebooted() {
+        let mut world = at_step(NodeStep::Running).await;
+        annotate(&world, "a", &json!({ANNOTATION_CLAIMED_BY: null}));
+        world.end_jobs("Complete");
+        run_for(&mut world, 30).await;
+        assert_failed(&world, "a", NodeReason::FallbackPending, "lost its claim");
+        assert!(message(&world, "a").contains("Before its next reboot, check"));
+        assert_eq!(world.paths("-reboot"), [""; 0]);
+        assert!(!world.claim_and_cordon("a").0);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn deletion_ends_at_deadline_or_with_claim() {
         for keeps_claim in [true, false] {
