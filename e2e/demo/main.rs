@@ -260,6 +260,7 @@ This cluster runs until you press Ctrl-C. To use it from another terminal:
   kubectl apply -k '{}' && {WATCH_CONFIGURATION}
   The watchdog is real, with its timeout shortened from ten minutes. Scripts stand in for Kairos,
   which writes the files of a cloud config, and for k3s, which passes kubelet-arg+ to the kubelet.
+  Within five minutes of an upgrade, the node first waits for the watchdog of that upgrade.
 
 The release {WORKS} works, and the Helm value autoUpdate.enabled=true finds it.
 Build OSArtifacts from {BOOTABLE}. The cluster reaches no other registry,

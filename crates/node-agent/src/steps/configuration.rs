@@ -23,7 +23,7 @@ use crate::host::commands::SYSTEM_PATH;
 use crate::host::configuration::{self, Marker, REJECTED, SAVED};
 use crate::host::files::{OEM, write_atomically, write_executable};
 use crate::host::hooks;
-use crate::host::notes::{Note, Notes};
+use crate::host::notes::{Note, Notes, Verification};
 use crate::host::plan::{
     Change, HOOK, PERSISTENT_BINARY, Plan, Probe, RUNNING_PLAN, RUNTIME_DIRECTORY, Timeouts, UNIT,
     UNIT_DIRECTORY,
@@ -117,10 +117,21 @@ fn check(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Fail
     } else if let Some(command) = COMMANDS.into_iter().find(is_missing) {
         format!("it has no {command}")
     } else {
+        wait_for_verified_upgrade(container, &host);
         return wait_for_other_change(args, container, &host);
     };
     let cause = format!("The node cannot undo a change, because {cause}.");
     Err(Failure::new(cause, WITHOUT_FALLBACK))
+}
+
+/// The watchdog of a verified upgrade ends within minutes, and it is better to wait for that before
+/// the drain. `arm` fails if it is still there.
+fn wait_for_verified_upgrade(container: &Container<'_>, host: &HostRoot) {
+    wait_until(container, OTHER_WATCHDOG_SECONDS, || {
+        let plan = Plan::read(host).ok().flatten();
+        !plan.is_some_and(|plan| matches!(plan.change, Change::Image { .. }))
+            || Notes::for_image(host).verification() != Some(Verification::Done)
+    });
 }
 
 /// A node that was released by force is about to restore its files. A preflight command that saw

@@ -365,6 +365,22 @@ fn watchdog_of_upgrade_is_awaited_and_never_replaced() {
 }
 
 #[test]
+fn preflight_waits_only_for_watchdog_of_verified_upgrade() {
+    for (verification, seconds) in [("pending", 0), ("done", 600)] {
+        let machine = Machine::upgraded(LIMIT, "0 joined");
+        machine.write(
+            "usr/local/.kairos/rollback-watchdog/verification",
+            verification,
+        );
+        machine.write("etc/kairos-release", "KAIROS_VERSION=v1\n");
+        machine.write("run/systemd/system/unit", "");
+        machine.write("usr/bin/sh", "");
+        assert_eq!(machine.step("check", OWNER), Ok(()));
+        assert_eq!(machine.read("waited").lines().count() * 5, seconds);
+    }
+}
+
+#[test]
 fn failed_trial_arms_nothing() {
     let machine = node();
     machine.write("api", "0 absent\n");
