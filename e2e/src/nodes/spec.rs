@@ -156,11 +156,14 @@ impl NodeSpec {
 
     /// Like [`Self::runs_watchdog`], for docs/configuration.md. At each boot, the node writes the
     /// files of a user's cloud config, and its kubelet gets the flags in a drop-in of k3s. Its
-    /// `kairos-agent` accepts every file.
+    /// `kairos-agent` accepts every file, and its journal is the kubelet's log.
     #[must_use]
     pub fn runs_cloud_configs(self) -> Self {
         let agent = "#!/bin/sh\n[ \"$1\" = run-stage ]\n";
-        self.runs_watchdog().file("usr/bin/kairos-agent", agent)
+        let journal = "#!/bin/sh\ntail -n 200 /var/log/kubelet.log\n";
+        self.runs_watchdog()
+            .file("usr/bin/kairos-agent", agent)
+            .file("usr/bin/journalctl", journal)
     }
 
     fn file(mut self, path: &str, content: &str) -> Self {

@@ -123,8 +123,10 @@ async fn two_files_survive_second_edit() {
     let entry = workers.run_step(3, WORKER).await;
     assert_eq!(entry.cause(), Some("FellBack"), "{entry:#?}");
     let quoted = format!("> {}", entry.message.unwrap());
-    let (start, _) = quoted.split_once(" The rejected files").unwrap();
-    assert!(GUIDE.contains(start), "{quoted}");
+    assert!(GUIDE.contains(&quoted), "{quoted}");
+    let journal = "usr/local/.kairos/configuration/journal";
+    let journal = nodes.get(WORKER).unwrap().written_file(journal).unwrap();
+    assert!(journal.contains("no-such-flag"), "{journal}");
     assert_eq!(max_pods(&world, WORKER).await, "150");
 
     workers.edit("config.yaml", "no-such-flag", "max-pods=160");
@@ -135,6 +137,14 @@ async fn two_files_survive_second_edit() {
     assert_eq!(max_pods(&world, SERVER).await, "120");
     assert_eq!(servers.node_ops().await.len(), 1);
     assert_eq!(nodes.get(SERVER).unwrap().boots().unwrap().len(), 2);
+
+    workers.edit("config.yaml", "max-pods=160", "no-such-flag");
+    assert_eq!(workers.run_step(3, WORKER).await.cause(), Some("FellBack"));
+    workers.edit("config.yaml", "no-such-flag", "max-pods=160");
+    let reverted = workers.run_step(3, WORKER).await;
+    assert_eq!(reverted.reason, Some(NodeReason::Skipped));
+    let is_uncordoned = async || !is_cordoned(&world.node(WORKER).await);
+    assert!(wait::within(TIMEOUT, is_uncordoned).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
