@@ -1,6 +1,7 @@
 //! The watchdog on a node with Trusted Boot, with signed files and a simulated systemd-boot.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use crate::machine::{CONFIG, Machine};
@@ -213,4 +214,36 @@ fn power_cut_ends_in_previous_image() {
             break;
         }
     }
+}
+
+/// The watchdog syncs its note of the verification between its observation and its fallback.
+#[test]
+fn upgrade_that_ends_during_check_stops_fallback() {
+    let machine = upgraded("0 absent");
+    machine.write("event", CRASH);
+    boot(&machine);
+    boot(&machine);
+    machine.write("api", "0 unverified\n");
+    put(&machine, "new.efi", "v3");
+    let note = "$HOST_DIR/usr/local/.kairos/rollback-watchdog/verification";
+    let install = format!("[ ! -e $HOST_DIR/new.efi ] || mv $HOST_DIR/new.efi $HOST_DIR/{PASSIVE}");
+    machine.break_command("sync", &format!("[ ! -e {note} ] || {install}"));
+    let (_, output) = boot(&machine);
+    assert!(output.contains("changed during the check"), "{output}");
+    assert_eq!(machine.rebooted_at(), None);
+    assert_eq!(entries(&machine), "active passive recovery+3 statereset+3");
+}
+
+#[test]
+fn unreadable_previous_image_is_not_defective() {
+    let machine = upgraded("0 absent");
+    fs::rename(machine.path(PASSIVE), machine.path("good.efi")).unwrap();
+    // Not even root can open this file for reading.
+    symlink("/proc/sys/vm/drop_caches", machine.path(PASSIVE)).unwrap();
+    let repair = format!("[ $now != 2460 ] || mv $HOST_DIR/good.efi $HOST_DIR/{PASSIVE}\n");
+    machine.write("event", &repair);
+    machine.break_command("mount", "");
+    let (_, output) = boot(&machine);
+    assert!(output.contains("failed to read the previous"), "{output}");
+    assert_eq!(entries(&machine), FALLEN_BACK);
 }
