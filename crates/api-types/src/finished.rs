@@ -6,10 +6,12 @@ use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use serde_with::skip_serializing_none;
 
 use crate::names::ANNOTATION_FINISHED;
 
 /// The value of the annotation [`ANNOTATION_FINISHED`], as JSON.
+#[skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Finished {
@@ -21,10 +23,8 @@ pub struct Finished {
     /// How the operation ended.
     pub result: OperationResult,
     /// When the operation ended. The Go operator did not record this.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
     /// When the image of an upgrade was requested, which decides the order of upgrades.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_at: Option<Time>,
 }
 

@@ -5,6 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Expression, Selector};
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::resources::PodResources;
 use crate::rollout::{FAILURE_MESSAGE, FAILURE_RULE, Rollout};
@@ -42,6 +43,7 @@ pub use status::{
 
 // The fields mean what they mean in the Go operator. All new fields are optional.
 /// The command to run, the nodes to run it on, and the precautions to take.
+#[skip_serializing_none]
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[kube(
@@ -112,11 +114,7 @@ pub use status::{
 ))]
 pub struct NodeOpSpec {
     /// Selects the nodes to run the command on, by label. If not set, all nodes are selected.
-    #[serde(
-        default,
-        skip_serializing_if = "Option::is_none",
-        deserialize_with = "crate::schema::read_selector"
-    )]
+    #[serde(default, deserialize_with = "crate::schema::read_selector")]
     #[schemars(schema_with = "crate::schema::node_selector")]
     pub node_selector: Option<LabelSelector>,
 
@@ -135,12 +133,12 @@ pub struct NodeOpSpec {
     /// used, which is busybox:1.37 unless the administrator has configured another. If the
     /// operation has a preflight, cordons or reboots, a tag is resolved once, and all nodes run
     /// that digest.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "crate::schema::image")]
     pub image: Option<String>,
 
     /// Secrets in the NodeOp's namespace for pulling the images.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "crate::schema::image_pull_secrets")]
     pub image_pull_secrets: Option<Vec<LocalObjectReference>>,
 
@@ -177,7 +175,6 @@ pub struct NodeOpSpec {
 
     /// Options for evicting Pods from the node before the command runs. If the node reboots, Pods
     /// that fit no other node may restart in place instead.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain_options: Option<DrainOptions>,
 
     /// Reboot the node after the command has succeeded. The node is complete only once it is Ready
@@ -190,7 +187,6 @@ pub struct NodeOpSpec {
     /// no Pod. A node that cannot reach the API server waits twice as long. A failure or a deletion
     /// before the reboot undoes the changes too. Requires rebootOnSuccess, and Kairos nodes with
     /// systemd. If not set, nothing is undone.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 300, max = 86_400))]
     pub fallback_after_seconds: Option<i32>,
 
@@ -204,7 +200,7 @@ pub struct NodeOpSpec {
     /// nodes such as "25%" (rounded down, but at least one). 0 means all nodes at once. If not set,
     /// nodes are processed one at a time if they are cordoned, drained or rebooted, and all at once
     /// otherwise.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "crate::concurrency::schema")]
     pub concurrency: Option<Concurrency>,
 
@@ -212,17 +208,14 @@ pub struct NodeOpSpec {
     /// an operation that cordons, drains or reboots stops, and any other continues. Nodes in
     /// progress run to completion, unless they are still waiting for their cordon. Workers that
     /// were never Ready do not count as failures.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_on_failure: Option<bool>,
 
     /// A command that runs on each node before anything is changed, and determines whether the node
     /// needs the operation.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preflight: Option<PreflightCommand>,
 
     /// A command that runs on each node after the main command and the reboot, if any. The node is
     /// complete only if it succeeds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<VerifyCommand>,
 
     /// Timeout in seconds from the reboot request until the node is Ready again. No reboot is
@@ -241,7 +234,6 @@ pub struct NodeOpSpec {
 
     /// Timeout in seconds for the command on one node, including all retries. If not set, there is
     /// no timeout.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub active_deadline_seconds: Option<i32>,
 

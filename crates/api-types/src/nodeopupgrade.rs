@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::LocalObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::{CustomResource, KubeSchema, Resource};
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::agent::{OverridableCheck, UpgradeStage};
 use crate::names::LABEL_NODEOPUPGRADE;
@@ -26,6 +27,7 @@ pub use status::{
 pub use version::target_version;
 
 /// The image to upgrade to, the nodes to upgrade, and the precautions to take.
+#[skip_serializing_none]
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[kube(
@@ -135,17 +137,13 @@ pub struct NodeOpUpgradeSpec {
     pub image: String,
 
     /// Secrets in the NodeOpUpgrade's namespace for pulling the image.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "crate::schema::image_pull_secrets")]
     pub image_pull_secrets: Option<Vec<LocalObjectReference>>,
 
     /// Selects the nodes to upgrade, by label. If not set, all nodes are selected. Nodes that do
     /// not run Kairos are skipped.
-    #[serde(
-        default,
-        skip_serializing_if = "Option::is_none",
-        deserialize_with = "crate::schema::read_selector"
-    )]
+    #[serde(default, deserialize_with = "crate::schema::read_selector")]
     #[schemars(schema_with = "crate::schema::node_selector")]
     pub node_selector: Option<LabelSelector>,
 
@@ -160,7 +158,6 @@ pub struct NodeOpUpgradeSpec {
     /// maxFailures is set. Nodes in progress run to completion, unless they are still waiting for
     /// their cordon. Workers that were never Ready do not count as failures. Regardless of this
     /// field, no worker is upgraded after a control-plane node has failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_on_failure: Option<bool>,
 
     /// If the upgrade fails, roll the failed nodes back to their previous image, with a drain and a
@@ -188,7 +185,6 @@ pub struct NodeOpUpgradeSpec {
     /// Compatibility checks to override. The message of a node that has rejected the image names
     /// the value to add here. Remove it after the upgrade, because it also applies to the next
     /// image.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub allow: Option<Vec<OverridableCheck>>,
 
@@ -198,7 +194,7 @@ pub struct NodeOpUpgradeSpec {
 
     /// Paths in the image to exclude from the upgrade, such as /opt/vendor. An asterisk matches any
     /// characters except slashes, and a question mark matches one character.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(length(max = 256), inner(length(max = 4096)))]
     #[x_kube(validation = Rule::new(
         "self.all(path, path.matches('^/[^/,][^,]*$') && \
@@ -240,7 +236,6 @@ pub struct NodeOpUpgradeSpec {
     /// Timeout in seconds from when the reboot is permitted until the node is Ready again. This
     /// includes an automatic fallback, so it must be at least 300 plus twice fallbackAfterSeconds,
     /// unless that is 0. If not set, it is 1800 plus twice fallbackAfterSeconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub reboot_timeout_seconds: Option<i32>,
 

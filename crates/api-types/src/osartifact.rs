@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::{
 };
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 mod artifacts;
 mod image;
@@ -32,6 +33,7 @@ pub use status::{
 /// The image to build from, the files to build, and where to put them. Use the fields image and
 /// artifacts. The flat top-level fields work too, but cannot be combined with image or
 /// artifacts.
+#[skip_serializing_none]
 #[derive(CustomResource, KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[kube(
@@ -107,113 +109,99 @@ pub use status::{
 )]
 pub struct OSArtifactSpec {
     /// The container image to build from: an existing image, or how to build it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageSpec>,
 
     /// The files to build from the image. Without a format, only the image is built.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifacts: Option<ArtifactsSpec>,
 
     /// Image pull Secrets in the OSArtifact's namespace.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "crate::schema::image_pull_secrets")]
     pub image_pull_secrets: Option<Vec<LocalObjectReference>>,
 
     /// Specs of Jobs that run once the files are built, for example to upload them. Each Job gets a
     /// read-only volume named "artifacts" with the files, which its containers can mount, and
     /// after a push the variable PUSHED_IMAGE with status.image. The default backoffLimit is 0.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "crate::schema::embedded::<Vec<JobSpec>>")]
     pub exporters: Option<Vec<JobSpec>>,
 
     /// Spec of the PersistentVolumeClaim NAME-artifacts, which holds the built files. If not set:
     /// 10Gi, ReadWriteOnce, of the default StorageClass. An edit replaces a claim that was never
     /// bound. A bound claim is left unchanged, and status.warnings says so.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "crate::schema::embedded::<PersistentVolumeClaimSpec>")]
     pub volume: Option<PersistentVolumeClaimSpec>,
 
     /// Additional volumes for importers and the build.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "schema::volumes")]
     pub volumes: Option<Vec<Volume>>,
 
     /// Init containers that run before the build, to populate volumes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "crate::schema::embedded::<Vec<Container>>")]
     pub importers: Option<Vec<Container>>,
 
     /// Labels of the nodes that may build, in addition to the labels that the controller is
     /// configured with, which take precedence.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_selector: Option<BTreeMap<String, String>>,
 
     /// Taints that the builder Pod tolerates. They have no effect unless the controller is
     /// configured with the labels or affinity of the nodes that build.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "crate::schema::embedded::<Vec<Toleration>>")]
     pub tolerations: Option<Vec<Toleration>>,
 
     /// Nodes that may build or are preferred. It has no effect if the controller is configured with
     /// an affinity.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "crate::schema::embedded::<Affinity>")]
     pub affinity: Option<Affinity>,
 
     /// Labels of the builder Pod.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_labels: Option<BTreeMap<String, String>>,
 
     /// Annotations of the builder Pod.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_annotations: Option<BTreeMap<String, String>>,
 
     /// Resources of the build steps, by format. If not set: the controller's default for each step.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<StepResources>,
 
     /// Seconds that the builder Pod may run before the build fails. If not set, a running step has
     /// no timeout; a Pod that cannot make progress fails at the controller's progress deadline.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 2_147_483_647))]
     pub active_deadline_seconds: Option<i64>,
 
     /// Names of the built files without their extension, by format. If not set: the name of the
     /// OSArtifact.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name_override: Option<NameOverride>,
 
     /// The container image to build from or, together with baseImageName or baseImageDockerfile,
     /// the name of the image that is built from them. Flat form of image.ref.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub image_name: Option<String>,
 
     /// An image to convert to a Kairos image. Ignored if baseImageDockerfile is set. Flat form of
     /// image.buildOptions.baseImage.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub base_image_name: Option<String>,
 
     /// A Secret with the Dockerfile to build. The default key is "Dockerfile". Flat form of
     /// image.ociSpec.ref.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_image_dockerfile: Option<SecretKeySelector>,
 
     /// Values for the Dockerfile template, which take precedence over those in
     /// dockerfileTemplateValuesFrom. Flat form of image.ociSpec.templateValues.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dockerfile_template_values: Option<BTreeMap<String, String>>,
 
     /// A Secret whose entries are values for the Dockerfile template. Flat form of
     /// image.ociSpec.templateValuesFrom.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dockerfile_template_values_from: Option<SecretKeySelector>,
 
     /// The volumes in spec.volumes that hold the build context and the overlays. Flat form of
     /// image.ociSpec.buildContextVolume, artifacts.overlayISOVolume and
     /// artifacts.overlayRootfsVolume.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_bindings: Option<VolumeBindings>,
 
     /// Build an ISO: NAME.iso. Flat form of artifacts.iso.
@@ -226,7 +214,7 @@ pub struct OSArtifactSpec {
 
     /// Size of the disk images: a whole number of MiB, or a number with a unit such as "10Gi". If
     /// not set: as small as possible. Flat form of artifacts.diskSize.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "schema::disk_size")]
     pub disk_size: Option<String>,
 
@@ -245,42 +233,33 @@ pub struct OSArtifactSpec {
 
     /// URL from which machines download the files for network boot. If set, the iPXE script
     /// NAME.ipxe is built too. Flat form of artifacts.netbootURL.
-    #[serde(
-        rename = "netbootURL",
-        default,
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(rename = "netbootURL", default)]
     #[schemars(length(max = 2048))]
     pub netboot_url: Option<String>,
 
     /// CPU architecture of the images: amd64 or arm64. If not set: that of the node that builds.
     /// Flat form of artifacts.arch.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(with = "Architecture")]
     pub arch: Option<Architecture>,
 
     /// A Secret with the cloud config to include in the images. The default key is
     /// "cloud-config.yaml". Flat form of artifacts.cloudConfigRef.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloud_config_ref: Option<SecretKeySelector>,
 
     /// A grub.cfg that replaces the ISO's default. Flat form of artifacts.grubConfig.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grub_config: Option<String>,
 
     /// Changes to /etc/os-release: lines of KEY=value, or one word, which becomes the IMAGE_ID.
     /// Flat form of artifacts.osRelease.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub os_release: Option<String>,
 
     /// Changes to /etc/kairos-release: lines of KEY=value, or one word, which becomes the
     /// KAIROS_VERSION and KAIROS_RELEASE. Flat form of artifacts.kairosRelease.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kairos_release: Option<String>,
 
     /// Images of bundles whose files are copied over the root file system. Flat form of
     /// artifacts.bundles.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bundles: Option<Vec<String>>,
 }
 

@@ -5,6 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::concurrency::NodeCount;
 
@@ -21,6 +22,7 @@ pub(crate) const FAILURE_MESSAGE: &str = "stopOnFailure and maxFailures exclude 
     stopOnFailure, which means the same as maxFailures: 0";
 
 /// Controls when nodes may start. Without any field, nodes start as soon as `concurrency` allows.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rollout {
@@ -36,14 +38,13 @@ pub struct Rollout {
     /// such as "5%" (rounded down). Once it is exceeded, or a control-plane node fails, no more
     /// nodes start. Workers that were never Ready do not count. Cannot be combined with
     /// stopOnFailure: true.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "count_schema")]
     pub max_failures: Option<NodeCount>,
 
     /// Seconds for which a node must be continuously Ready, after everything else has succeeded,
     /// before it is complete and the next node starts. The node is schedulable during this time.
     /// After a reboot, the Pods of its workloads must stay Ready too, for at least ten seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub min_ready_seconds: Option<i32>,
 
@@ -52,7 +53,6 @@ pub struct Rollout {
     /// its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do
     /// not start on a rebooted node, that node fails. If not set, it is 600. 0 turns these waits
     /// off.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub workload_timeout_seconds: Option<i32>,
 
@@ -65,12 +65,10 @@ pub struct Rollout {
 
     /// A pre-rollout Job, such as a backup, that must succeed once before the first node starts.
     /// Later edits have no effect.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before_first_node: Option<BeforeFirstNode>,
 
     /// A post-rollout Job, such as a notification, that runs once each time a rollout that has
     /// started nodes completes or fails. It does not run after a deletion.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_last_node: Option<AfterLastNode>,
 
     /// Also run on matching nodes that join later, even after the operation has finished, which
@@ -112,6 +110,7 @@ pub struct AfterLastNode {
 }
 
 /// A recurring period during which nodes may start.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MaintenanceWindow {
@@ -121,7 +120,6 @@ pub struct MaintenanceWindow {
     pub schedule: String,
 
     /// The time zone of the schedule, such as Europe/Berlin. If not set, UTC is used.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub time_zone: Option<String>,
 
@@ -131,12 +129,13 @@ pub struct MaintenanceWindow {
 
     /// Maximum delay of the window's opening, such as 30m. Each cluster delays it by its own fixed
     /// fraction of this duration, so that clusters do not all start at once.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "duration_schema")]
     pub spread: Option<String>,
 }
 
 /// A condition that objects in the cluster must meet before more nodes start.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HealthCheck {
@@ -149,12 +148,10 @@ pub struct HealthCheck {
     pub kind: String,
 
     /// The namespace of the object. Omit it for cluster-scoped kinds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub namespace: Option<String>,
 
     /// The name of the object. If not set, every object of the kind in the namespace must pass.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub name: Option<String>,
 
@@ -205,24 +202,21 @@ fn duration_schema(_: &mut SchemaGenerator) -> Schema {
 }
 
 /// The state of the maintenance windows, the pre-rollout Job and new nodes.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RolloutStatus {
     /// The next opening of a maintenance window in the time zone of the window, such as
     /// 2026-12-26T22:00:00+01:00[Europe/Berlin]. Not set while a window is open.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub next_opening: Option<String>,
 
     /// The state of the pre-rollout Job (spec.beforeFirstNode). Not set until the Job exists.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub before_first_node: Option<PreRolloutJobState>,
 
     /// The state of the post-rollout Job (spec.afterLastNode). Not set until a node has started.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub after_last_node: Option<PostRolloutJobState>,
 
     /// Why new nodes are not included although spec.includeNewNodes is true.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub new_nodes_excluded: Option<String>,
 
     /// Unstable. The selected nodes that a finished upgrade has not started. Not set if their

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use crate::ImageReference;
 
 /// The result of resolving the operation's image.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ResolvedImage {
@@ -20,7 +22,6 @@ pub struct ResolvedImage {
 
     /// The digest by which every node pulls the image, such as sha256:0123. For a
     /// multi-architecture image, this is the digest of its index.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
 
     /// Set instead of digest if the source is Node: the ID of the first copy for each CPU
@@ -29,7 +30,6 @@ pub struct ResolvedImage {
     pub local_ids: BTreeMap<String, String>,
 
     /// Set while it is undecided whether the nodes use their own copies.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "PendingLookup")]
     pub pending: Option<PendingLookup>,
 }

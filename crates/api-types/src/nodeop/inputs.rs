@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::{
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use serde_with::skip_serializing_none;
 
 use crate::schema::embedded;
 
@@ -37,6 +38,7 @@ pub struct Inputs {
 }
 
 /// A ConfigMap or a Secret as a volume.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -50,17 +52,18 @@ pub struct InputVolume {
     pub name: String,
 
     /// The ConfigMap whose keys are the files, as in a Pod.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "embedded::<ConfigMapVolumeSource>")]
     pub config_map: Option<ConfigMapVolumeSource>,
 
     /// The Secret whose keys are the files, as in a Pod.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     #[schemars(schema_with = "embedded::<SecretVolumeSource>")]
     pub secret: Option<SecretVolumeSource>,
 }
 
 /// The place of a volume in the containers.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InputMount {
@@ -73,12 +76,10 @@ pub struct InputMount {
     pub mount_path: String,
 
     /// Mount only this file of the volume.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4096))]
     pub sub_path: Option<String>,
 
     /// Accepted as in a Pod. ConfigMaps and Secrets are always mounted read-only.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_only: Option<bool>,
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 use strum::{IntoStaticStr, VariantNames};
 
 use super::fallback::{FallbackPhase, NodeFallback};
@@ -15,61 +16,50 @@ use crate::node_reason::NodeReason;
 use crate::rollout::{Preview, Rollout, RolloutStatus};
 
 /// The observed state of the operation, overall and per node.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeOpStatus {
     /// The phase of the operation: Pending, Running, Completed or Failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Phase")]
     pub phase: Option<Phase>,
 
     /// Time at which this status was last written.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_updated: Option<Time>,
 
     /// Time at which the first node started. From then on, some spec fields are immutable, and
     /// newly created nodes are not added to the operation unless includeNewNodes is true.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
 
     /// Time at which the last node finished or the operation failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,
 
     /// The generation of the spec that this status describes.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
     /// A human-readable summary of the current state, or of what failed and where.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 
     /// Number of nodes in each state.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub summary: Option<NodeCounts>,
 
     /// The nodes in progress, as one line that is truncated if there are many.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
 
     /// Unstable. Properties of the operation that later edits of the spec or of node labels cannot
     /// reduce. Set when the first node starts.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<OperationScope>,
 
     /// The image that all nodes run, with its digest. Set by the first preflight, so never for a
     /// plain command.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<ResolvedImage>,
 
     /// The next maintenance window, the state of the pre-rollout Job, and why new nodes are not
     /// included. Not set if there is nothing to report.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutStatus>,
 
     /// Preview of what the operation would do, and of what would block it. Only set while it is
     /// paused and no node has started.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub preview: Option<Preview>,
 
     /// The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready,
@@ -147,6 +137,7 @@ pub struct NodeCounts {
 }
 
 /// The state of one node.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeStatus {
@@ -156,48 +147,39 @@ pub struct NodeStatus {
 
     /// The Job that runs the command on this node, in the namespace of the NodeOp. Not set before
     /// the Job is created.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub job_name: Option<String>,
 
     /// A machine-readable reason for the node's wait or result, such as Skipped, DrainBlocked or
     /// CommandFailed. Reasons are stable across versions. Not set if there is nothing to report.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "NodeReason")]
     pub reason: Option<NodeReason>,
 
     /// A human-readable summary of the current state, or of the failure and its remedy.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 
     /// What the preflight, the verification, a failed command or a command before its reboot
     /// reported about the node, such as Upgraded v3.4.2. This is its termination message up to the
     /// first semicolon. Not set unless that text has at most 128 bytes and consists of one
     /// capitalized word, optionally followed by a second word.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<String>,
 
     /// The state of the reboot. Not set if no reboot was requested.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "RebootStatus")]
     pub reboot_status: Option<RebootStatus>,
 
     /// Time at which this entry last changed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_updated: Option<Time>,
 
     /// The node's current step. Not set before the node starts or after it finishes.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "NodeStep")]
     pub step: Option<NodeStep>,
 
     /// Time at which the node entered this step.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
 
     /// Time at which the current wait times out. It is extended by any time during which the
     /// controller or the API server was unavailable. Not set if the wait was requested, or is
     /// queued behind another node or operation.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Time>,
 
     /// Problems that did not fail the node, such as a forced reboot or Pods that restarted in
@@ -206,24 +188,20 @@ pub struct NodeStatus {
     pub warnings: Vec<NodeWarning>,
 
     /// The state in which a failure has left the node. Set only if the node has failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "NodeState")]
     pub state: Option<NodeState>,
 
     /// The owner of the cordon that remained when the node finished. Not set if the node was
     /// schedulable.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "CordonOwner")]
     pub cordon: Option<CordonOwner>,
 
     /// The automatic fallback of a node that has failed in an upgrade. Only set if the rollback
     /// watchdog was still waiting for the verification of the new image.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub fallback: Option<NodeFallback>,
 
     /// The role of the node. A node that was a control-plane node at any time during the operation
     /// remains one, even if its labels change or its Node is deleted.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "NodeRole")]
     pub role: Option<NodeRole>,
 
@@ -240,12 +218,12 @@ pub struct NodeStatus {
 // The plugin is installed separately, so it may be older or newer than the controllers. A field
 // that is marked as shared therefore keeps its name and its meaning.
 /// What the controller records about a node, apart from what users read.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct InternalStatus {
     /// Shared. The part of the message of a failed upgrade that says what has happened. The rest of
     /// the message changes when the node falls back or is rolled back.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 
     /// Shared. True if the node has failed for a Pod whose own image could not be pulled.
@@ -263,79 +241,65 @@ pub struct InternalStatus {
 
     /// The part of the message of a wait that says what holds the node up. Only set if the
     /// message says more than that.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub wait: Option<String>,
 
     /// The rollback watchdog of the node. Not set if the command has armed none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub watchdog: Option<ExpectedWatchdog>,
 
     /// Set while the node may undo the command's change, which no Pod has confirmed yet.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub unconfirmed: Option<UnconfirmedChange>,
 
     /// Time that has counted against each timeout so far.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub timers: Option<Timers>,
 
     /// The node state on which the preflight result is based. If the node reboots before
     /// its command starts, or another operation runs on it, the preflight runs again.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub preflight: Option<PreflightBasis>,
 
     /// Time at which the operation claimed and cordoned the node. Newer Pods that
     /// tolerate the cordon are not evicted, because they would return.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub claim_time: Option<Time>,
 
     /// Set while the cordoned node waits for an eviction or a Pod to be allowed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub stall: Option<Stall>,
 
     /// The node for which this one has given up its slot, because its drain had stalled.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub yielded_to: Option<String>,
 
     /// Time after which the reboot Pod neither requests nor forces a reboot.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub reboot_not_after: Option<Time>,
 
     /// The wait for the replacements of evicted Pods, before the command.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub replacements: Option<ReplacementWait>,
 
     /// The wait for the node's workloads, after the reboot.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub workloads: Option<WorkloadWait>,
 
     /// The period for which the node has been continuously Ready, for minReadySeconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub soak: Option<Soak>,
 
     /// The ID of the boot in which the node was verified after its reboot. In any other
     /// boot, it is verified again.
-    #[serde(rename = "verifiedBootID", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "verifiedBootID")]
     pub verified_boot_id: Option<String>,
 
     /// Shared. Time until which the node is in progress again if it goes down or reboots after its
     /// success.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub watched_until: Option<Time>,
 
     /// Why the node is verified without running the command. Other nodes wait for its
     /// result.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Recheck")]
     pub recheck: Option<Recheck>,
 
     /// Shared. The UID of the Node when it started, used to detect that another machine has taken
     /// its name.
-    #[serde(rename = "nodeUID", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "nodeUID")]
     pub node_uid: Option<String>,
 
     /// The ID of the boot in which the command runs. A reboot is confirmed when the node
     /// is Ready with a different boot ID.
-    #[serde(rename = "bootID", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "bootID")]
     pub boot_id: Option<String>,
 }
 
@@ -441,14 +405,14 @@ pub enum CordonOwner {
 }
 
 /// The state of a node when its preflight started.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PreflightBasis {
     /// The boot ID of the node.
-    #[serde(rename = "bootID", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "bootID")]
     pub boot_id: Option<String>,
     /// The creation time of the newest Job that another operation had on the node.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_job_time: Option<Time>,
 }
 
@@ -479,16 +443,15 @@ pub struct Stall {
 }
 
 /// The wait for the replacements of the Pods that a drain has evicted.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ReplacementWait {
     /// What is awaited.
     pub phase: ReplacementPhase,
     /// Time at which the drain last advanced, or the replacements were found Ready.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
     /// Time at which the replacements were last found Ready while the drain was held up.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_ready_time: Option<Time>,
     /// True if no Pod has to leave the node any more.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -496,10 +459,8 @@ pub struct ReplacementWait {
     /// The highest number of Ready Pods that this wait has counted.
     pub most_ready: u32,
     /// The first workload whose replacement is awaited, such as Deployment shop/web.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
     /// Time at which all workloads are checked again.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub next_check_time: Option<Time>,
 }
 
@@ -520,6 +481,7 @@ pub enum ReplacementPhase {
 }
 
 /// The wait for the workloads that the Node's annotation operator.kairos.io/workloads lists.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct WorkloadWait {
@@ -528,13 +490,11 @@ pub struct WorkloadWait {
     /// The highest number of Ready Pods that this wait has counted.
     pub most_ready: u32,
     /// The first workload that is not back, such as StatefulSet shop/db.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
     /// Identifies the current run of each Ready Pod on the node, to notice restarts.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub runs: String,
     /// Time at which all workloads are checked again.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub next_check_time: Option<Time>,
 }
 

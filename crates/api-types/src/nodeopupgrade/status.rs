@@ -6,6 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_with::skip_serializing_none;
 
 use super::{FollowUpStatus, NodeOpUpgradeSpec};
 use crate::ImageReference;
@@ -19,85 +20,69 @@ use crate::rollout::{Preview, RolloutStatus};
 const MAX_NAMES_IN_COMMAND: usize = 10;
 
 /// The observed state of the upgrade, overall and per node.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeOpUpgradeStatus {
     /// The phase of the upgrade: Initializing until the NodeOp has a status, then the phase of the
     /// NodeOp.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "UpgradePhase")]
     pub phase: Option<UpgradePhase>,
 
     /// A short name for spec.image: the Kairos version in its tag, such as v4.7.0, or else the
     /// beginning of its tag or digest.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub target_version: Option<String>,
 
     /// The NodeOp that carries out the upgrade, in the same namespace.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub node_op_name: Option<String>,
 
     /// Time at which this status was last written.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_updated: Option<Time>,
 
     /// Time at which the first node started.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
 
     /// Time at which the last node finished or the upgrade failed, or its rollback ended.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,
 
     /// The generation of the spec that this status describes.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
     /// A human-readable summary of the current state, or of what failed and where.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 
     /// Number of nodes in each state.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub summary: Option<NodeCounts>,
 
     /// The nodes in progress, as one line that is truncated if there are many.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
 
     /// The image that all nodes get, with its digest. Set by the first preflight.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<ResolvedImage>,
 
     /// The next maintenance window, the state of the pre-rollout Job, and why new nodes are not
     /// included. Not set if there is nothing to report.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutStatus>,
 
     /// Preview of what the upgrade would do, and of what would block it. Only set while it is
     /// paused and no node has started.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub preview: Option<Preview>,
 
     /// The upgrade of the recovery system that follows that of the active system. Not set before
     /// all nodes have completed the latter.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<FollowUpStatus>,
 
     /// The rollback of the failed nodes. Only set if the upgrade has failed with
     /// rollbackOnFailure, after it had started to change a node.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback: Option<FollowUpStatus>,
 
     /// The nodes that the rollback has returned to their previous image, as one line that is
     /// truncated if there are many.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rolled_back: Option<String>,
 
     /// A later upgrade, as NAMESPACE/NAME. Set once later upgrades have succeeded on all nodes that
     /// this one has left after a failure, or else on all of its nodes. Alerts and dashboards then
     /// ignore its nodes.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub covered_by: Option<String>,
 
     /// The images of the last ten finished upgrades, newest first.
@@ -106,7 +91,6 @@ pub struct NodeOpUpgradeStatus {
 
     /// Unstable. The most recently accepted request, with which the controller compares the spec
     /// and the annotation operator.kairos.io/retry.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted: Option<AcceptedRequest>,
 
     /// The conditions Complete, Failed and Progressing, for use with kubectl wait. Ready,
@@ -221,6 +205,7 @@ impl NodeOpUpgradeStatus {
 }
 
 /// An image and the result of the upgrade to it.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HistoryEntry {
@@ -228,14 +213,12 @@ pub struct HistoryEntry {
     pub image: String,
 
     /// The digest of the image, if it was resolved.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
 
     /// The result of the upgrade.
     pub result: UpgradeResult,
 
     /// Time at which the upgrade finished.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
 
     /// The names of the first 50 nodes that failed.
@@ -278,6 +261,7 @@ pub enum UpgradeResult {
 }
 
 /// The request from which the upgrade's latest NodeOp was created.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct AcceptedRequest {
@@ -287,15 +271,12 @@ pub struct AcceptedRequest {
     /// Time at which the upgrade was created, or image or force was last edited. Nodes that have
     /// joined since are never downgraded. Of overlapping upgrades, only the one with the latest
     /// time includes new nodes.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub requested_at: Option<Time>,
 
     /// The value of the annotation operator.kairos.io/retry.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub retry: Option<String>,
 
     /// A retry that waits for the nodes in progress. It does not accept their failures.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub pending_retry: Option<PendingRetry>,
 
     /// True if a retry has found the upgrade completed, and not superseded. The preflight then
@@ -314,18 +295,15 @@ pub struct AcceptedRequest {
     pub is_reverted: bool,
 
     /// Why an edit waits for a retry or a new image. Not set if none does.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Deferral")]
     pub deferral: Option<Deferral>,
 
     /// The later upgrade, as NAMESPACE/NAME, to which this one leaves new nodes. Once this one has
     /// finished, only a retry or another image restarts it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub superseded_by: Option<String>,
 
     /// spec.image with the digest that an earlier attempt has installed on some nodes. Set after a
     /// retry, or an edit of any field but image and force.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub pinned_image: Option<String>,
 
     /// The spec as JSON, stored verbatim so that a later version of this type can compare it.

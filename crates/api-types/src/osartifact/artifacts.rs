@@ -2,11 +2,13 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 use super::schema;
 use super::source::{Architecture, SecretKeySelector};
 
 /// The files to build, and their contents.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ArtifactsSpec {
@@ -37,72 +39,61 @@ pub struct ArtifactsSpec {
 
     /// URL from which machines download the files for network boot. If set, the iPXE script
     /// NAME.ipxe is built too.
-    #[serde(rename = "netbootURL", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "netbootURL")]
     #[schemars(length(max = 2048))]
     pub netboot_url: Option<String>,
 
     /// Build signed images for Trusted Boot. With image.push, the pushed image also has the signed
     /// files in /trusted-boot, so that a NodeOpUpgrade can install it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub uki: Option<UkiSpec>,
 
     /// Size of the disk images: a whole number of MiB, or a number with a unit such as "10G" or
     /// "10Gi". If not set: as small as possible. status.minDiskSize shows how large a disk must be
     /// for the first boot.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::disk_size")]
     pub disk_size: Option<String>,
 
     /// CPU architecture of the images: amd64 or arm64. If not set: the architecture of the node
     /// that builds.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Architecture")]
     pub arch: Option<Architecture>,
 
     /// A cloud config in a Secret that becomes part of the images. The default key is
     /// "cloud-config.yaml".
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub cloud_config_ref: Option<SecretKeySelector>,
 
     /// A complete grub.cfg for the ISO that replaces the default one. If it has no boot entry, it
     /// has no effect, and status.warnings says so.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub grub_config: Option<String>,
 
     /// Changes to /etc/os-release of the images: lines of KEY=value, which leave other keys
     /// unchanged, or one word, which becomes the IMAGE_ID.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub os_release: Option<String>,
 
     /// Changes to /etc/kairos-release of the images: lines of KEY=value, which leave other keys
     /// unchanged, or one word, which becomes the KAIROS_VERSION and KAIROS_RELEASE.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub kairos_release: Option<String>,
 
     /// Images of bundles whose files are copied over the root file system.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub bundles: Option<Vec<String>>,
 
     /// Name of a volume in spec.volumes whose files are copied over the ISO.
-    #[serde(rename = "overlayISOVolume", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "overlayISOVolume")]
     #[schemars(length(max = 63))]
     pub overlay_iso_volume: Option<String>,
 
     /// Name of a volume in spec.volumes whose files are copied over the root file system.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub overlay_rootfs_volume: Option<String>,
 
     /// Name of a volume in spec.volumes that holds the unpacked root file system and the build's
     /// temporary files, instead of the node's disk. Builds can share it: each uses a directory of
     /// its own, and removes it at its end.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub rootfs_volume: Option<String>,
 
     /// Name of a volume in spec.volumes for the built files. If not set: the PersistentVolumeClaim
     /// NAME-artifacts, which is created for them.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub volume: Option<String>,
 }

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 /// An entry of a Secret in the OSArtifact's namespace.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,21 +19,20 @@ pub struct SecretKeySelector {
 }
 
 /// The volumes that the build uses, by their names in spec.volumes.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct VolumeBindings {
     /// Volume with the build context, from which COPY and ADD read.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub build_context: Option<String>,
 
     /// Volume whose files are copied over the ISO.
-    #[serde(rename = "overlayISO", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "overlayISO")]
     #[schemars(length(max = 63))]
     pub overlay_iso: Option<String>,
 
     /// Volume whose files are copied over the root file system.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub overlay_rootfs: Option<String>,
 }

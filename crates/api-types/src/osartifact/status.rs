@@ -3,22 +3,21 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
 
 /// The state of the build.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OSArtifactStatus {
     /// The state of the build: Pending, Building, Exporting, Ready or Error.
-    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "ArtifactPhase")]
     pub phase: Option<ArtifactPhase>,
 
     /// The current step within the phase, such as "3/6 build-iso".
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
 
     /// The current state, or the cause of a failure followed by what to do.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 
     /// Problems that do not fail the build, such as a default password in a disk image.
@@ -26,38 +25,31 @@ pub struct OSArtifactStatus {
     pub warnings: Vec<BuildWarning>,
 
     /// The generation of the spec that this status describes.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
     /// How many times this build was restarted because it was interrupted, for example by a drain
     /// of its node.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub interruptions: Option<i64>,
 
     /// The value of the annotation build.kairos.io/retry with which this build started.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub retry: Option<String>,
 
     /// The last value of the annotation build.kairos.io/retry that the controller has seen.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_handled_retry: Option<String>,
 
     /// The last value of the annotation build.kairos.io/rebuild. It is kept when the annotation is
     /// removed, so that the removal does not start a build.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rebuild: Option<String>,
 
     /// The name of the builder Pod. It changes with every edit that changes the built files.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub builder_pod: Option<String>,
 
     /// The UID of the builder Pod, once the controller has seen it. If this Pod disappears before
     /// the build is finished, that counts as an interruption.
-    #[serde(rename = "builderPodUID", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "builderPodUID")]
     pub builder_pod_uid: Option<String>,
 
     /// The node of the builder Pod. Exporters prefer it, because the volume is there.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub builder_node: Option<String>,
 
     /// The steps of the build that have started, in order.
@@ -65,12 +57,10 @@ pub struct OSArtifactStatus {
     pub steps: Vec<StepStatus>,
 
     /// The image that was pushed, with its digest: REGISTRY/REPOSITORY@DIGEST.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
 
     /// The PersistentVolumeClaim that holds the built files. Not set if artifacts.volume names
     /// another kind of volume.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub claim_name: Option<String>,
 
     /// The files in the volume, with their sizes and checksums at the end of their build. They stay
@@ -79,7 +69,6 @@ pub struct OSArtifactStatus {
     pub artifacts: Vec<ArtifactFile>,
 
     /// The smallest disk on which the built disk images finish their first boot, such as "13Gi".
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub min_disk_size: Option<String>,
 
     /// The state of each exporter.
@@ -137,6 +126,7 @@ pub enum WarningReason {
 }
 
 /// One step of a build.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct StepStatus {
@@ -144,11 +134,9 @@ pub struct StepStatus {
     pub name: String,
 
     /// Time at which the step started.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
 
     /// Time at which the step finished.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Time>,
 }
 
@@ -171,6 +159,7 @@ pub struct ArtifactFile {
 }
 
 /// The state of one exporter.
+#[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ExporterStatus {
@@ -182,14 +171,12 @@ pub struct ExporterStatus {
 
     /// The value of the annotation build.kairos.io/retry with which the exporter was started.
     /// Another value starts it again if it has failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub retry: Option<String>,
 
     /// The state of the exporter: Running, Succeeded or Failed.
     pub phase: ExporterPhase,
 
     /// The reason why the exporter failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
