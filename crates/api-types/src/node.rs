@@ -27,7 +27,11 @@ pub trait NodeExt: ResourceExt {
             .is_some_and(|ready| ready.status == "True")
     }
 
-    /// Like [`Self::is_ready`], but returns an error with the cause.
+    /// Like [`Self::is_ready`], with the cause.
+    ///
+    /// # Errors
+    ///
+    /// Quotes the condition `Ready` unless it is true, or says that the Node lacks it.
     fn readiness(&self) -> Result<(), String> {
         match self.condition("Ready") {
             _ if self.is_ready() => Ok(()),
@@ -68,8 +72,11 @@ pub trait NodeExt: ResourceExt {
         }
     }
 
-    /// Returns an error with the cause if the control plane cannot count on the node: it is not
-    /// Ready, or its etcd member is unhealthy or has no vote.
+    /// Checks that the control plane can count on the node.
+    ///
+    /// # Errors
+    ///
+    /// Returns the cause if the node is not Ready, or its etcd member is unhealthy or has no vote.
     fn serves_control_plane(&self) -> Result<(), String> {
         self.readiness()?;
         match self.condition(ETCD_IS_VOTER) {

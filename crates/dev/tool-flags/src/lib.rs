@@ -1,6 +1,11 @@
 //! Checks a call of a tool against the table of flags in `tool-flags.yaml`. Stand-ins use it too,
 //! to reject calls that the real tools would misread silently.
 
+#![allow(
+    clippy::missing_errors_doc,
+    reason = "only tests call this, and they print the error"
+)]
+
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 

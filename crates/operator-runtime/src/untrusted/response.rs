@@ -75,6 +75,10 @@ impl RawList {
 
     /// Returns the JSON of the next object, or `None` at the end. After an error or a
     /// cancellation, the list is incomplete and must be dropped.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the request for a page fails, or if its response breaks off or is not a list.
     pub async fn next(&mut self) -> kube::Result<Option<Vec<u8>>> {
         loop {
             self.state = match std::mem::replace(&mut self.state, ListState::Done) {
