@@ -26,5 +26,8 @@ mkdir -p "${count%/*}" && echo "$((${boots:-0} + 1))" > "$count" || exit 0
     # The disk may be what hangs.
     echo > "$hung" &
     sleep 1 && echo s > /proc/sysrq-trigger
-    sleep 5 && is_early && echo b > /proc/sysrq-trigger
+    sleep 5 && is_early || exit
+    # A TPM counts a reset as an attack unless the kernel has shut it down. That may hang too.
+    reboot -nf &
+    sleep 30 && is_early && echo b > /proc/sysrq-trigger
 ) < /dev/null > /dev/null 2>&1 &

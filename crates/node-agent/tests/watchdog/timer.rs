@@ -1,7 +1,8 @@
 //! The timer that resets a boot which hangs before systemd.
 //!
 //! The script would reset the computer that runs it. So these tests make each of its paths relative
-//! to a temporary directory, refuse to run it if one is left, and give it only two commands.
+//! to a temporary directory, refuse to run it if one is left, and give it only the commands
+//! that they define.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -22,6 +23,10 @@ sleep() {
     [ ! -s proc/sysrq-trigger ] || { read -r key < proc/sysrq-trigger; echo "$key" >> keys; }
     . ./event
 }
+"#;
+/// The other commands. This `reboot` only logs its time and its arguments, like one that hangs.
+const COMMANDS: &str = r#"mkdir() { /bin/mkdir "$@"; }
+reboot() { echo "$now $*" > rebooted; }
 "#;
 
 fn image(loader: Loader) -> Change {
@@ -98,22 +103,28 @@ impl Boot {
         let outside = words.find(|word| word.starts_with('/') && *word != "/dev/null");
         assert_eq!(outside, None);
         assert!(!script.contains("cd ") && !script.contains(".."));
-        let mkdir = "mkdir() { /bin/mkdir \"$@\"; }";
         let mut command = Command::new("/bin/sh");
         command
-            .args(["-c", &format!("{mkdir}\n{SLEEP}{script}\n{after}")])
+            .args(["-c", &format!("{COMMANDS}{SLEEP}{script}\n{after}")])
             .current_dir(self.0.path())
             .env("PATH", self.0.path().join("no-commands"));
         command
     }
 
-    /// Runs the timer to its end, and returns the uptime at which it has reset the machine.
+    /// Runs the timer to its end, and returns the uptime at which it has first tried to reset the
+    /// machine.
     fn reset_at(&self) -> Option<u32> {
-        self.write(SYSRQ, "");
-        self.write("now", "0");
+        for (file, text) in [(SYSRQ, ""), ("rebooted", ""), ("now", "0")] {
+            self.write(file, text);
+        }
         let output = self.stage("wait").output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        (self.read(SYSRQ) == "b\n").then(|| self.read("now").trim().parse().unwrap())
+        let at = match self.read("rebooted").split_once(' ') {
+            Some((at, _)) => at.to_owned(),
+            None if self.read(SYSRQ) == "b\n" => self.read("now"),
+            None => return None,
+        };
+        Some(at.trim().parse().unwrap())
     }
 }
 
@@ -128,11 +139,22 @@ fn hanging_boot_is_reset_after_its_limit() {
         let boot = Boot::new(change, seconds);
         let at = boot.reset_at().unwrap();
         assert!((limit..limit + 15).contains(&at), "{at}");
-        assert_eq!(boot.read("keys"), "s\n");
+        assert!(boot.read("keys").lines().eq(["s"; 2]));
+        assert_eq!(boot.read(SYSRQ), "b\n");
         // This priority reaches the console even with `quiet`.
         let message = boot.read("dev/kmsg");
         assert!(message.starts_with("<2>") && message.contains("hangs"));
     }
+}
+
+/// A TPM counts a reset through sysrq as an attack. After three of them, the one in our virtual
+/// machine refused to unlock the disk for the previous image.
+#[test]
+fn sysrq_is_last_resort() {
+    let boot = Boot::new(image(Loader::SystemdBoot), 300);
+    boot.reset_at().unwrap();
+    assert_eq!(boot.read("rebooted"), "306 -nf\n");
+    assert_eq!(boot.read("now"), "336\n");
 }
 
 #[test]
