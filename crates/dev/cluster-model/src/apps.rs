@@ -71,7 +71,7 @@ impl World {
             let replica = Replica {
                 app: index,
                 ordinal: position % app.ordinals(),
-                revision: 0,
+                revision: app.first_revision(position),
             };
             let pod = self.create_member(replica, Some(node));
             if self.now == 0 {

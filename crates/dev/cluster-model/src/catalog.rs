@@ -12,7 +12,9 @@ mod volume_engine;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::state::app::{App, Change, Function, Owner, Pdb, PdbLimit, Placement, Startup, Storage};
+use crate::state::app::{
+    App, Change, Function, Owner, Pdb, PdbLimit, Placement, Startup, Storage, Update,
+};
 use crate::world::World;
 
 const POD_SET: Owner = Owner::Custom(("core.strimzi.io/v1beta2", "StrimziPodSet"));
@@ -107,6 +109,8 @@ pub(crate) struct Pods {
     pub(crate) startup: Startup,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) change: Option<Change>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) update: Option<Update>,
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -134,6 +138,7 @@ impl Pods {
             pdb: self.pdb,
             startup: self.startup,
             change: self.change,
+            update: self.update,
             ..App::default()
         }
     }

@@ -75,6 +75,7 @@ impl World {
         }
         let duration = match app.startup {
             _ if harm.is_some() => return broken,
+            _ if replica.revision > 0 && app.has_broken_update() => return broken,
             Startup::Never => return broken,
             // The initial Pods started long before the scenario, so they need no startup time.
             _ if since == 0 || pod.is_ready => return Probe::Ready,

@@ -182,9 +182,11 @@ impl World {
             let replica = Replica {
                 app,
                 ordinal,
-                revision: 0,
+                revision: self.apps.all[app].next_revision(ordinal),
             };
-            let mut member = members.iter().find(|member| member.replica == replica);
+            let mut member = members
+                .iter()
+                .find(|member| member.replica.ordinal == ordinal);
             if let Some(crashed) = member
                 && let Some(at) = self.crashed_at(crashed)
             {

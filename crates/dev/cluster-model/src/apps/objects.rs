@@ -46,7 +46,7 @@ fn template(app: &App, ordinal: usize, revision: usize) -> Value {
         spec["tolerations"] = json!([{"operator": "Exists"}]);
     }
     match app.placement {
-        Placement::Anywhere | Placement::Packed => {}
+        Placement::Anywhere | Placement::Oversized | Placement::Packed => {}
         Placement::NodeName => spec["nodeName"] = json!(app.nodes[0]),
         // These Pods are bound only by their `nodeName`.
         Placement::OneNode if matches!(app.owner, Owner::NodeProcess(_)) => {}
@@ -92,8 +92,11 @@ pub(super) fn pod(app: &App, replica: Replica, serial: usize) -> Value {
     if app.feature == Some(Feature::StuckFinalizer) && serial == 0 {
         metadata["finalizers"] = json!(["example.com/stuck"]);
     }
-    if app.owner == Owner::Deployment {
-        metadata["labels"]["pod-template-hash"] = json!(format!("r{}", replica.revision));
+    let hash = json!(format!("r{}", replica.revision));
+    match app.owner {
+        Owner::Deployment => metadata["labels"]["pod-template-hash"] = hash,
+        Owner::StatefulSet => metadata["labels"]["controller-revision-hash"] = hash,
+        _ => {}
     }
     pod
 }

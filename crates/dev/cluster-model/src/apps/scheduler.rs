@@ -122,6 +122,7 @@ impl World {
             {
                 "Insufficient cpu"
             }
+            Placement::Oversized if !app.nodes.contains(&name) => "Insufficient memory",
             _ => return None,
         })
     }

@@ -31,6 +31,11 @@ impl World {
         }
     }
 
+    /// Returns `true` if a rollout during the upgrade has created this Pod.
+    fn is_rolled(&self, member: &Member) -> bool {
+        member.replica.revision > 0 && self.apps.all[member.replica.app].update.is_none()
+    }
+
     pub(super) fn runs_bad_image(&self, node: &str) -> bool {
         self.machines
             .get(node)
@@ -55,7 +60,7 @@ impl World {
             && !members.iter().any(|member| self.is_harmed(member))
             && members
                 .iter()
-                .any(|member| member.replica.revision > 0 && member.node() == node)
+                .any(|member| self.is_rolled(member) && member.node() == node)
     }
 
     /// Returns `true` if the application's broken Pods are on upgraded nodes only because its user
@@ -69,6 +74,6 @@ impl World {
                 .members(app)
                 .iter()
                 .filter(|member| self.is_harmed(member))
-                .all(|member| member.replica.revision > 0)
+                .all(|member| self.is_rolled(member))
     }
 }

@@ -4,7 +4,9 @@ use fastrand::Rng;
 
 use super::cluster::{Cluster, Defect, Fix, Timeouts};
 use crate::catalog::{Entry, Pods};
-use crate::state::app::{BrokenPods, Change, PdbLimit, Placement, Shutdown, Startup, Storage};
+use crate::state::app::{
+    BrokenPods, Change, PdbLimit, Placement, Shutdown, Startup, Storage, Update,
+};
 use crate::state::faults::{Loss, RequestFault};
 
 /// A little less than the number of writes with which the controllers upgrade an empty node.
@@ -67,6 +69,7 @@ impl Cluster {
             entries,
         };
         random.add_reported_cases(&mut cluster);
+        cluster.entries.extend(random.awkward_stateful_set());
         cluster
     }
 }
@@ -148,6 +151,32 @@ impl Generator {
             _ => return,
         };
         cluster.entries.push(entry);
+    }
+
+    /// Sometimes returns a StatefulSet without a PDB that has no room on other nodes, or is in the
+    /// middle of an update. It is drawn last too.
+    fn awkward_stateful_set(&mut self) -> Option<Entry> {
+        use Placement::{Anywhere, Oversized};
+        use Update::{BrokenCanary, Canary, OnDelete, Stuck};
+        let (placement, update) = match self.rng.u32(..20) {
+            0 => (Oversized, None),
+            1 => (self.pick([Anywhere, Anywhere, Oversized]), Some(Stuck)),
+            2 => (
+                self.pick([Anywhere, Oversized, Oversized]),
+                Some(self.pick([OnDelete, Canary, BrokenCanary])),
+            ),
+            _ => return None,
+        };
+        let mut pods = self.pods(3);
+        if placement == Oversized && !self.one_in(3) {
+            pods.hosts = vec![self.host(); 3];
+        }
+        Some(Entry::StatefulSet(Pods {
+            placement,
+            update,
+            storage: self.pick([None, Some(Storage::Attached), Some(Storage::Nfs)]),
+            ..pods
+        }))
     }
 
     fn application(&mut self) -> Entry {

@@ -11,7 +11,7 @@ use super::upgrade::End;
 use crate::machines::claimant;
 use crate::run::{Controllers, run_until};
 use crate::scenario::MAIN;
-use crate::state::app::{Function, Startup};
+use crate::state::app::{Function, Startup, Update};
 use crate::state::pod::Run;
 use crate::store::Kind;
 use crate::time::Seconds;
@@ -37,6 +37,7 @@ pub(super) fn run(
         if is_comparable && cluster.concurrency.is_none() {
             world.check_availability(reference);
         }
+        world.check_stuck_rollouts();
         let Some(end) = world.upgrade_result(cluster) else {
             return false;
         };
@@ -98,6 +99,21 @@ impl World {
             })
             .chain(self.apps.pulls.values().copied())
             .any(|ready_at| self.now < ready_at + REACTION_TIME)
+    }
+
+    /// Checks that a stuck rollout keeps its last serving Pod, which would come back broken. That is
+    /// not promised if it has started with only one, or has no room.
+    fn check_stuck_rollouts(&mut self) {
+        let emptied = self.apps.evictions.iter().find_map(|eviction| {
+            let app = &self.apps.all[eviction.app];
+            let is_promised = app.nodes.len() > 2 && eviction.unscheduled == 0;
+            let is_last = eviction.serving_here + eviction.serving_elsewhere == 1;
+            (app.update == Some(Update::Stuck) && is_promised && is_last).then_some(&app.name)
+        });
+        if let Some(name) = emptied {
+            let explanation = format!("the last Pod of {name} with a working template is evicted");
+            self.violate("G9 stuck-rollout-emptied", explanation);
+        }
     }
 
     fn check_availability(&mut self, reference: &Reference) {

@@ -21,13 +21,14 @@ const CLUSTER_STEPS: [fn(&mut Cluster); 11] = [
     |cluster| cluster.health_checks = false,
 ];
 
-const POD_STEPS: [fn(&mut Pods); 6] = [
+const POD_STEPS: [fn(&mut Pods); 7] = [
     |pods| pods.hosts.truncate((pods.hosts.len() - 1).max(1)),
     |pods| pods.placement = Placement::default(),
     |pods| pods.storage = None,
     |pods| pods.pdb = None,
     |pods| pods.startup = Startup::default(),
     |pods| pods.change = None,
+    |pods| pods.update = None,
 ];
 
 impl Cluster {

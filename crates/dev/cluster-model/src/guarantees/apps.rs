@@ -10,12 +10,13 @@ use crate::world::World;
 
 impl World {
     /// Returns `true` if an application that should keep running has fewer serving Pods than
-    /// replicas.
+    /// replicas. A replica that its own update has broken before the upgrade is not missing.
     pub(crate) fn has_missing_pods(&self, index: usize) -> bool {
         let app = &self.apps.all[index];
         !app.owner.runs_to_completion()
             && app.startup != Startup::Never
-            && self.serving_replicas(index) < self.apps.scales[index].replicas
+            && self.serving_replicas(index) + usize::from(app.has_broken_update())
+                < self.apps.scales[index].replicas
     }
 
     pub(crate) fn apps_with_missing_pods(&self) -> Vec<usize> {
@@ -50,12 +51,15 @@ impl World {
         if let Some(Replica { app, .. }) = self.pods[pod.name()].replica
             && self.is_serving(pod)
         {
-            let (serving_here, serving_elsewhere) = self.count_serving(&self.members(app), node);
+            let members = self.members(app);
+            let (serving_here, serving_elsewhere) = self.count_serving(&members, node);
+            let unscheduled = members.iter().filter(|member| member.node().is_empty());
             self.apps.evictions.push(Eviction {
                 app,
                 node: node.to_owned(),
                 serving_here,
                 serving_elsewhere,
+                unscheduled: unscheduled.count(),
             });
         }
     }

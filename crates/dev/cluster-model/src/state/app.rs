@@ -53,6 +53,8 @@ pub(crate) enum Placement {
     OneNode,
     /// Each Pod requests one unit of a node's limited capacity.
     Large,
+    /// Only the nodes on which the Pods start are large enough, which the API does not show.
+    Oversized,
     /// The template names the node of the first replica, so the Pods ignore a cordon.
     NodeName,
     /// The Pods gather on the node of the first replica, or else on the last node.
@@ -116,6 +118,21 @@ pub(crate) enum Change {
     ScaledDown,
 }
 
+/// An update of a StatefulSet that only its last Pod has got when the upgrade starts.
+///
+/// <https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#update-strategies>
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Update {
+    /// The new template crashes, and every replacement gets it.
+    Stuck,
+    /// The new template works, and every replacement gets it.
+    OnDelete,
+    /// A partition limits the new template to the last Pod.
+    Canary,
+    /// Like `Canary`, and the new template crashes.
+    BrokenCanary,
+}
+
 /// What an application is to the rest of the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Function {
@@ -175,6 +192,8 @@ pub(crate) struct Eviction {
     /// The number of the application's serving Pods on `node`, including the evicted Pod.
     pub(crate) serving_here: usize,
     pub(crate) serving_elsewhere: usize,
+    /// The number of the application's Pods without a node.
+    pub(crate) unscheduled: usize,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -197,6 +216,7 @@ pub(crate) struct App {
     pub(crate) change: Option<Change>,
     /// Time from the first boot of an image until `change` happens.
     pub(crate) change_delay: Seconds,
+    pub(crate) update: Option<Update>,
     /// Whether the upgrade has a health check on its owner.
     pub(crate) has_health_check: bool,
     /// What the bad image does to the application.
@@ -237,6 +257,24 @@ impl App {
         }
     }
 
+    /// Returns the revision with which a replica starts.
+    pub(crate) fn first_revision(&self, ordinal: usize) -> usize {
+        (self.update.is_some() && ordinal + 1 == self.nodes.len()).into()
+    }
+
+    /// Returns the revision of a Pod that replaces the one with this ordinal.
+    pub(crate) fn next_revision(&self, ordinal: usize) -> usize {
+        match self.update {
+            Some(Update::Stuck | Update::OnDelete) => 1,
+            _ => self.first_revision(ordinal),
+        }
+    }
+
+    /// Returns `true` if the Pods with the template of its [`Update`] crash.
+    pub(crate) fn has_broken_update(&self) -> bool {
+        matches!(self.update, Some(Update::Stuck | Update::BrokenCanary))
+    }
+
     /// Returns `true` if the Pods are created with a `nodeName`.
     pub(crate) fn bypasses_scheduler(&self) -> bool {
         matches!(self.owner, Owner::DaemonSet | Owner::NodeProcess(_))
@@ -259,6 +297,7 @@ pub(crate) struct Replica {
     pub(crate) app: usize,
     pub(crate) ordinal: usize,
     /// The template of its Deployment: the number of new images that had booted when it was made.
+    /// In a StatefulSet, it is 1 for the template of an [`Update`].
     pub(crate) revision: usize,
 }
 
