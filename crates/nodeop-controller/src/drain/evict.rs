@@ -36,7 +36,6 @@ use crate::state::explanation::Explanation;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 use crate::workloads::before_command::DrainState;
-use crate::workloads::shortfall::Shortfall;
 
 /// Maximum number of evictions of one node that are in flight.
 const EVICTIONS_IN_FLIGHT: usize = 8;
@@ -108,16 +107,17 @@ pub(crate) struct Drain {
     pub is_blocked: bool,
     /// What to do about a blocked drain, if waiting longer cannot help.
     pub next_step: Option<String>,
-    /// The workload of a remaining Pod, if the Pod stays because Kubernetes does not replace the
-    /// others. This explains the wait better than a PDB, which nobody should relax now.
-    pub shortfall: Option<Shortfall>,
+    /// What is wrong with the workload of a remaining Pod, if the Pod stays because it would not be
+    /// replaced by a working one. This explains the wait better than a PDB, which nobody should
+    /// relax now.
+    pub workload_problem: Option<Explanation>,
 }
 
 impl Drain {
     /// Returns a [`StepOutcome::Wait`] with the reason and message for the node's status.
     pub(crate) fn outcome(&self) -> StepOutcome {
-        if let Some(shortfall) = &self.shortfall {
-            return StepOutcome::wait(WaitReason::DrainBlocked, shortfall.explain());
+        if let Some(problem) = &self.workload_problem {
+            return StepOutcome::wait(WaitReason::DrainBlocked, problem.clone());
         }
         let reason = if self.is_blocked {
             WaitReason::DrainBlocked
@@ -222,7 +222,9 @@ impl DrainPlan {
             state,
             is_blocked,
             next_step: is_blocked.then(|| self.advice_for_single_pod()).flatten(),
-            shortfall,
+            workload_problem: shortfall
+                .map(|shortfall| shortfall.explain())
+                .or_else(|| self.stuck_rollout.clone()),
         })
     }
 

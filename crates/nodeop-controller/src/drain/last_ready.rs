@@ -16,6 +16,7 @@ use super::{pdb, read};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::warning;
+use crate::state::explanation::Explanation;
 use crate::state::observed::name;
 use crate::state::stall;
 use crate::workloads::read::{count_pods, desired};
@@ -74,7 +75,16 @@ fn replacement_timeout(spec: &NodeOpSpec, options: &DrainOptions) -> SignedDurat
     SignedDuration::from_secs(seconds.into())
 }
 
-/// Returns the name of the Pod that has to wait, for each `replicated` workload that has one.
+/// The last Ready Pods that have to wait.
+#[derive(Default)]
+pub(super) struct LastReady {
+    /// The name of that Pod, for each workload that has one.
+    pub pods: BTreeMap<Workload, String>,
+    /// Why one of them waits without a limit of its own, if its rollout is stuck.
+    pub stuck_rollout: Option<Explanation>,
+}
+
+/// Finds the Pods of the `replicated` workloads that have to wait.
 pub(super) async fn find(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
@@ -83,7 +93,7 @@ pub(super) async fn find(
     pods: &[Pod],
     constraints: &Constraints,
     replicated: BTreeSet<Workload>,
-) -> Result<BTreeMap<Workload, String>> {
+) -> Result<LastReady> {
     let mut candidates = &replicated & &unprotected(pods, constraints, target);
     let is_candidate = |pod: &Pod| {
         Workload::for_long_running_pod(pod).is_some_and(|workload| candidates.contains(&workload))
@@ -109,7 +119,7 @@ pub(super) async fn find(
         .is_some_and(|since| reconcile.now.duration_since(since) >= timeout);
 
     let record = RecordedWorkloads::from_node(node).only(&candidates);
-    let mut last = BTreeMap::new();
+    let mut last = LastReady::default();
     for (workload, pods) in count_pods(reconcile, target.node, &record).await? {
         let Some(survivor) = pods.survivor.as_ref().filter(|survivor| survivor.is_here) else {
             continue;
@@ -128,21 +138,45 @@ pub(super) async fn find(
         } else {
             !has_timed_out
         };
+        // Two revisions alone prove nothing, because `OnDelete` and a partition have them too.
+        let is_rollout_stuck = pods.has_mixed_revisions() && !record.unready.is_empty();
         let stays = if is_worth_waiting {
             // A workload that was scaled down to one replica starts no replacement.
             let desired = desired(reconcile.context, &workload).await?;
             desired.may_have_several_replicas()
+        } else if is_rollout_stuck && pods.unscheduled == 0 {
+            // A Deployment would replace this Pod from its working template, but a StatefulSet
+            // uses the new one.
+            if shortfall::is_exempt(reconcile, node) {
+                continue;
+            }
+            let unready = pods.describe_unready();
+            last.stuck_rollout = Some(explain_stuck_rollout(&workload, &survivor.name, unready));
+            true
         } else {
             // If Kubernetes has not replaced the other Pods, it will not replace this one either.
+            // But an ordered StatefulSet whose first Pod has no room only waits for the uncordon.
+            let awaits_uncordon = is_only_unscheduled && !is_rollout_stuck;
             let lacking =
                 shortfall::holding_back(reconcile, node, |other| *other == workload).await?;
-            lacking.is_some()
+            lacking.is_some_and(|lacking| lacking.is_refused() || !awaits_uncordon)
         };
         if stays {
-            last.insert(workload, survivor.name.clone());
+            last.pods.insert(workload, survivor.name.clone());
         }
     }
     Ok(last)
+}
+
+fn explain_stuck_rollout(workload: &Workload, last: &str, unready: Option<String>) -> Explanation {
+    let example = unready.map(|pod| format!(" ({pod})")).unwrap_or_default();
+    Explanation::new(
+        format!(
+            "The rollout of {workload} is stuck{example}. Its last Ready Pod, {last}, stays \
+             because it could come back broken"
+        ),
+        "Fix its template, and then delete only the Pods that are not Ready",
+    )
 }
 
 /// Returns the workloads whose Ready Pods can move, and that no PDB protects on this node.

@@ -1,6 +1,6 @@
 //! Plans the drain of one node, and answers what it would do or wait for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api_types::nodeop::{DrainOptions, NodeReason, NodeStatus};
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -12,6 +12,7 @@ use super::pod::{RemainingPod, describe_pods};
 use super::{last_ready, pdb, read};
 use crate::context::drain_memory_limit::Reservation;
 use crate::observe::reconcile_context::ReconcileContext;
+use crate::state::explanation::Explanation;
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::{ReadyCounts, Workload};
 
@@ -24,6 +25,8 @@ pub(crate) struct DrainPlan {
     pub(super) pdbs: Vec<PodDisruptionBudget>,
     /// The workloads that had one Ready Pod in the whole cluster before the drain.
     pub(super) single_replicas: BTreeSet<Workload>,
+    /// Why a last Ready Pod stays, if its rollout is stuck.
+    pub(super) stuck_rollout: Option<Explanation>,
     /// Keeps the memory for the Pods and PDBs reserved until the plan is dropped.
     _reservation: Reservation,
 }
@@ -61,9 +64,17 @@ pub(crate) async fn plan(
             )
             .await?
         }
-        None => BTreeMap::new(),
+        None => last_ready::LastReady::default(),
     };
-    let facts = read::facts(reconcile, &target, &pods, &constraints, &record, last_ready).await?;
+    let facts = read::facts(
+        reconcile,
+        &target,
+        &pods,
+        &constraints,
+        &record,
+        last_ready.pods,
+    )
+    .await?;
 
     Ok(Some(DrainPlan {
         choice: choose(pods, &facts),
@@ -74,6 +85,7 @@ pub(crate) async fn plan(
             .into_iter()
             .filter_map(|(workload, ready)| (ready == 1).then_some(workload))
             .collect(),
+        stuck_rollout: last_ready.stuck_rollout,
         _reservation: reservation,
     }))
 }

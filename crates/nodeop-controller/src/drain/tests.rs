@@ -370,7 +370,7 @@ fn blocked_pods_are_listed_first() {
         state: DrainState::HeldUp,
         is_blocked: true,
         next_step: None,
-        shortfall: None,
+        workload_problem: None,
     };
     let message = "The drain waits for 2 Pods: b (why), a (why).";
     let wait = |reason| StepOutcome::wait(reason, message);

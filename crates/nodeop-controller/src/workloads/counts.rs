@@ -3,7 +3,7 @@
 //! Both waits and the drain ask whether a replacement is coming, and all take the answer from
 //! [`PodCounts`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::PodExt as _;
@@ -20,6 +20,8 @@ use super::workload::Workload;
 /// Maximum number of upgraded nodes that fail at once because of another node's workloads. Without
 /// a limit, an outage of the application itself would fail every node that runs it.
 pub(super) const MAX_FAILED_UPGRADED_NODES: usize = 3;
+/// The label in which a StatefulSet names the template of a Pod.
+const LABEL_REVISION: &str = "controller-revision-hash";
 
 /// The result of counting the Pods of a node's workloads.
 #[derive(Debug, Default)]
@@ -96,6 +98,8 @@ pub(crate) struct PodCounts {
     pub survivor: Option<ReadyPod>,
     /// `true` if a Pod on this node has restarted or stopped being Ready since the previous count.
     pub has_restarted: bool,
+    /// Up to two of the templates that the Pods of a StatefulSet have.
+    pub(super) revisions: BTreeSet<String>,
     /// One unready Pod for each location that has any.
     pub(super) unready: BTreeMap<Location, UnreadyPod>,
 }
@@ -123,6 +127,10 @@ impl PodCounts {
         if pod.is_terminating() {
             self.terminating += u32::from(!is_late(pod, now));
             return;
+        }
+        if !self.has_mixed_revisions() {
+            let revision = pod.labels().get(LABEL_REVISION);
+            self.revisions.extend(revision.cloned());
         }
         let has_restarted = location == Location::ThisNode && runs.is_interrupted(pod);
         self.has_restarted |= has_restarted;
@@ -190,6 +198,16 @@ impl PodCounts {
     /// Returns `true` if a Pod on the new image is not Ready, although a newer Pod is.
     pub(super) fn has_overtaken_pod(&self) -> bool {
         self.first_unready_created.is_some() && self.first_unready_created < self.last_ready_created
+    }
+
+    /// Returns `true` if these are the Pods of a StatefulSet whose update has reached only some.
+    pub(crate) fn has_mixed_revisions(&self) -> bool {
+        self.revisions.len() > 1
+    }
+
+    /// Describes a Pod that is not Ready, unless all of those were unready before the drain.
+    pub(crate) fn describe_unready(&self) -> Option<String> {
+        self.unready.values().next().map(UnreadyPod::to_string)
     }
 
     pub(crate) fn is_unready_on_upgraded_node(&self) -> bool {

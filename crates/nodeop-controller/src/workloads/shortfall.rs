@@ -227,7 +227,7 @@ pub(crate) fn expected(node: &Node) -> ReadyCounts {
 }
 
 /// Returns `true` if missing Pods do not hold back the drain of this node. It may be their repair.
-fn is_exempt(reconcile: &ReconcileContext<'_>, node: &Node) -> bool {
+pub(crate) fn is_exempt(reconcile: &ReconcileContext<'_>, node: &Node) -> bool {
     reconcile.node_op.purpose().is_rollback() || needs_repair(&reconcile.node_op.spec, node)
 }
 

@@ -227,6 +227,64 @@ mod last_pod {
         }
     }
 
+    fn revision(hash: &str) -> Value {
+        json!({"metadata": {"labels": {"controller-revision-hash": hash}}})
+    }
+
+    /// Returns a cluster in which `db-2` is broken, and has this revision like the broken
+    /// replacement of the evicted `db-0`. The drain of `a` has waited ten minutes with `db-1`.
+    async fn drain_with_broken_pods(hash: &str, prepare: impl FnOnce(&World)) -> World {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        deploy(
+            &world,
+            "StatefulSet",
+            "db",
+            &["a", "a", "b"],
+            &revision("old"),
+        );
+        world.patch(&pod_path("db-2"), revision(hash));
+        set_pod_ready(&world, "db-2", false);
+        prepare(&world);
+        settle(&mut world).await;
+        add_pod(&world, "StatefulSet", "db-0", "b", &revision(hash));
+        set_pod_ready(&world, "db-0", false);
+        assert!(exists(&world, "db-1"));
+        run_for(&mut world, 700).await;
+        world
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stays_in_stuck_rollout() {
+        let mut world = drain_with_broken_pods("new", |_| {}).await;
+        assert_eq!(reason(&world, "a"), "DrainBlocked");
+        world.reconcile_after(3000).await;
+        assert_failed(&world, "a", NodeReason::DrainTimedOut, "Pod db-0 on b");
+        assert!(message(&world, "a").contains("delete only the Pods that are not Ready"));
+        assert!(exists(&world, "db-1"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn leaves_without_rollout() {
+        let world = drain_with_broken_pods("old", |_| {}).await;
+        assert!(!exists(&world, "db-1"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn leaves_stuck_rollout_for_repair_and_rollback() {
+        let exemptions: [fn(&World); 2] = [
+            |world| annotate(world, "a", &left_by_failure()),
+            |world| {
+                let spec =
+                    json!({"spec": {"command": RollbackScope::AnyImage.command(Step::Apply)}});
+                next_attempt(world, &with(rollback_of(&["a"]), &spec));
+            },
+        ];
+        for exempt in exemptions {
+            let world = drain_with_broken_pods("new", exempt).await;
+            assert!(!exists(&world, "db-1"));
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn pdb_is_not_called_unsatisfiable() {
         let mut world = lost_replica(&["a", "b"], REFUSAL).await;
