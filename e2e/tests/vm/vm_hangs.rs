@@ -79,20 +79,21 @@ fn times_shown(fixture: &Fixture, text: &str) -> usize {
     String::from_utf8_lossy(&console).matches(text).count()
 }
 
-/// Checks that the timer runs in the boot of a good image, ends, and leaves nothing behind.
-async fn good_image_outlives_timer(fixture: &mut Fixture) {
+/// Checks that the timer runs in the boot of a good image, and ends. `left` lists the watchdog's
+/// paths in `/oem` afterwards.
+async fn good_image_outlives_timer(fixture: &mut Fixture, left: &str) {
     let resets = times_shown(fixture, RESET);
     let entry = upgrade(fixture, LATEST, GOOD_SECONDS).await;
     let script = format!(
         "until [ $(cut -d. -f1 /proc/uptime) -gt {} ]; do sleep 5; done
-        cat /run/timers-before /run/timers-after; ls -A /oem | grep watchdog || true",
+        cat /run/timers-before /run/timers-after; find /oem -path '*watchdog*'",
         GOOD_SECONDS + 120
     );
     let timers = fixture.machine.run(&script).await.unwrap();
     fixture.times.end("until the limit of the timer has passed");
     println!("{}", fixture.times);
     assert_eq!(entry.report, Some(format!("Upgraded {LATEST}")));
-    assert_eq!(timers, "1\n0\n");
+    assert_eq!(timers, format!("1\n0\n{left}"));
     assert_eq!(times_shown(fixture, RESET), resets);
 }
 
@@ -114,7 +115,10 @@ async fn hanging_image_and_configuration_undo_themselves() {
         times_shown(&fixture, RESET),
         fixture.booted().await.unwrap(),
     );
-    good_image_outlives_timer(&mut fixture).await;
+    // Only the next guarded NodeOp clears the notes about the configuration.
+    let notes = "/oem/.rollback-watchdog";
+    let left = format!("{notes}\n{notes}/configuration\n{notes}/configuration/hung\n");
+    good_image_outlives_timer(&mut fixture, &left).await;
 
     assert_eq!(configuration.cause(), Some("FellBack"));
     let message = configuration.message.unwrap();
@@ -143,7 +147,7 @@ async fn trusted_boot_falls_back() {
         let state = fixture.machine.run(STATE).await.unwrap();
         failures.push((entry, problem, state, times_shown(&fixture, RESET), resets));
     }
-    good_image_outlives_timer(&mut fixture).await;
+    good_image_outlives_timer(&mut fixture, "").await;
 
     for (entry, problem, state, resets, expected_resets) in failures {
         has_failed(&fixture, &entry, &[problem, "is back on"]);
