@@ -160,7 +160,12 @@ impl NodeSpec {
     #[must_use]
     pub fn runs_cloud_configs(self) -> Self {
         let agent = "#!/bin/sh\n[ \"$1\" = run-stage ]\n";
-        let journal = "#!/bin/sh\ntail -n 200 /var/log/kubelet.log\n";
+        // The shortened timeout of the watchdog can pass before the kubelet has first started.
+        let journal = "#!/bin/sh
+while grep -q no-such-flag /run/kubelet.flags && ! tail /var/log/kubelet.log | grep -q no-such-flag
+do sleep 1; done
+tail -n 200 /var/log/kubelet.log
+";
         self.runs_watchdog()
             .file("usr/bin/kairos-agent", agent)
             .file("usr/bin/journalctl", journal)
