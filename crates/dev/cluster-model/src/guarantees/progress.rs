@@ -70,7 +70,8 @@ impl World {
             self.history.last_busy = self.now;
             // An outage does not count toward a deadline.
             let since = last_change.max(self.api_up_since.unwrap_or_default());
-            let is_stuck = self.now > since + MAX_STALL || !is_in_time;
+            let is_stuck =
+                self.now > since + MAX_STALL + self.wait_for_rejected_pod() || !is_in_time;
             if is_stuck {
                 self.check_stuck(&operation);
             }
@@ -107,6 +108,18 @@ impl World {
         self.check_waits_were_needed();
         self.check_new_node_was_reached();
         true
+    }
+
+    /// Returns how much longer a step may last after its own timeout, because a quota rejects the Pod
+    /// that would undo a guarded change. docs/guarantees.md states this time.
+    fn wait_for_rejected_pod(&self) -> Seconds {
+        let operation = self.scenario.operation;
+        if operation != Operation::Configure || !self.has_fault(Fault::QuotaExceeded) {
+            return 0;
+        }
+        let spec = &operation.manifest(MAIN)["spec"];
+        let seconds = |field: &str| spec[field].as_u64().unwrap();
+        seconds("rebootTimeoutSeconds") + 2 * seconds("fallbackAfterSeconds")
     }
 
     fn check_stuck(&mut self, operation: &Object) {
