@@ -143,9 +143,9 @@ impl NodeSpec {
             .file("usr/sbin/grub-editenv", ROLLBACK)
     }
 
-    /// Keeps /etc/systemd and /etc/rancher, and runs the node agent's cloud configs at each boot. An
-    /// upgrade arms the watchdog only if its image has
-    /// [the commands](crate::images::with_watchdog_commands).
+    /// Keeps /etc/systemd and /etc/rancher, and runs the node agent's cloud configs at each boot.
+    /// An upgrade arms the watchdog only if its image has [the
+    /// commands](crate::images::with_watchdog_commands).
     #[must_use]
     pub fn runs_watchdog(self) -> Self {
         self.can_fall_back()

@@ -598,8 +598,8 @@ impl NodeStatus {
             && self.state.is_some_and(NodeState::is_changed)
     }
 
-    /// Returns what `excludeNodes` of a later NodeOp has for this node, once it is done. If new nodes
-    /// are included, that is its UID, so that a Node that registers again counts as new.
+    /// Returns what `excludeNodes` of a later NodeOp has for this node, once it is done. If new
+    /// nodes are included, that is its UID, so that a Node that registers again counts as new.
     pub fn exclusion(&self, name: &str, rollout: &Rollout) -> String {
         match &self.internal.node_uid {
             Some(uid) if rollout.include_new_nodes => uid.clone(),

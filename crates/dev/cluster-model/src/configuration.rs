@@ -21,7 +21,7 @@ pub(crate) enum Network {
 }
 
 impl Network {
-    pub(crate) fn of(pod: &Object) -> Self {
+    pub(crate) fn from_pod(pod: &Object) -> Self {
         if pod["spec"]["hostNetwork"] == true {
             Self::Host
         } else {

@@ -185,7 +185,7 @@ impl World {
         if state.restarts > 0 && !self.is_due(self.machines[&state.node].booted_at + RESTART) {
             return None;
         }
-        if self.starts_no_pod(&state.node, Network::of(pod)) {
+        if self.starts_no_pod(&state.node, Network::from_pod(pod)) {
             return (state.run != Run::StartFailing).then_some(Run::StartFailing);
         }
         if self.is_watchdog_container_waiting(pod, &state.node) {

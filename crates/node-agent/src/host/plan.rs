@@ -202,8 +202,8 @@ ExecStart=/bin/sh -c 'exec {binary} watchdog watch'
     /// Returns the script that starts the timer.
     ///
     /// A node gets twice `fallbackAfterSeconds` if nothing answers, and all tries of an image have
-    /// to fit into that time too. After an upgrade, the previous image is the last resort, so it may
-    /// take as long as it likes.
+    /// to fit into that time too. After an upgrade, the previous image is the last resort, so it
+    /// may take as long as it likes.
     fn to_timer(&self) -> String {
         let join = self.timeouts.join;
         let (systems, seconds) = match self.change {
@@ -225,9 +225,9 @@ ExecStart=/bin/sh -c 'exec {binary} watchdog watch'
         )
     }
 
-    /// Returns the cloud config that starts the timer and the watchdog. The stage of the latter runs
-    /// before systemd reads its units, and before the one in which other cloud configs usually write
-    /// files.
+    /// Returns the cloud config that starts the timer and the watchdog. The stage of the latter
+    /// runs before systemd reads its units, and before the one in which other cloud configs usually
+    /// write files.
     pub fn to_hook(&self) -> String {
         let timer = self.to_timer().trim_end().replace('\n', "\n          ");
         let unit = self.to_unit().trim_end().replace('\n', "\n            ");

@@ -77,8 +77,8 @@ pub enum Step {
 ///
 /// # Errors
 ///
-/// - `check` and `arm` fail if the node cannot run the watchdog or save its configuration, or if the
-///   watchdog of another operation does not end.
+/// - `check` and `arm` fail if the node cannot run the watchdog or save its configuration, or if
+///   the watchdog of another operation does not end.
 /// - `arm` and `confirm` fail if the node has undone the change.
 /// - `cancel` fails unless the node has all its previous files, and has needed no reboot for that.
 pub fn run(args: &ConfigurationArgs, container: &Container<'_>) -> Result<StepResult, Failure> {

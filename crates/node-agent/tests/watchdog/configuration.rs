@@ -128,7 +128,8 @@ fn time_counts_from_last_join_in_boot_of_command() {
 fn joined_node_without_claim_restores_without_reboot() {
     // The annotation of an upgrade does not concern this watchdog.
     for api in ["0 joined, 300 absent", "0 unverified"] {
-        // With another operation's reboot, that of a server without a gateway would cost the quorum.
+        // With another operation's reboot, that of a server without a gateway would cost the
+        // quorum.
         for has_gateway in [true, false] {
             let machine = changed(api);
             if !has_gateway {

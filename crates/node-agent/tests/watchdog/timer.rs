@@ -238,7 +238,8 @@ fn stage_does_not_wait_for_timer() {
     assert_eq!(boot.read("held-up"), "");
 }
 
-/// The container nodes of the end-to-end tests and of the demo share their kernel with the computer.
+/// The container nodes of the end-to-end tests and of the demo share their kernel with the
+/// computer.
 #[test]
 fn container_nodes_do_not_start_timer() {
     let stand_in = include_str!("../../../../e2e/assets/node/stages.sh");

@@ -194,8 +194,8 @@ fn fallback_waits_for_upgrade_by_hand() {
     assert_eq!(machine.read(CONFIG), "");
 }
 
-/// `interrupted_rollback_never_resets_host` of kairos-host cuts the power between the changes of the
-/// partition. This does so around them.
+/// `interrupted_rollback_never_resets_host` of kairos-host cuts the power between the changes of
+/// the partition. This does so around them.
 #[test]
 fn power_cut_ends_in_previous_image() {
     for cut in 1.. {

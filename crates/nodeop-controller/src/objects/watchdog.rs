@@ -90,7 +90,8 @@ pub(super) fn with_confirmation(
 pub(crate) enum Resolution {
     /// The node keeps it. The Pod has the Pod network, so it starts only if that works.
     Confirm,
-    /// The node undoes it. The Pod has the host's network, which the change is less likely to break.
+    /// The node undoes it. The Pod has the host's network, which the change is less likely to
+    /// break.
     Cancel,
 }
 

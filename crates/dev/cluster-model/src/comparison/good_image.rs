@@ -101,8 +101,8 @@ impl World {
             .any(|ready_at| self.now < ready_at + REACTION_TIME)
     }
 
-    /// Checks that a stuck rollout keeps its last serving Pod, which would come back broken. That is
-    /// not promised if it has started with only one, or has no room.
+    /// Checks that a stuck rollout keeps its last serving Pod, which would come back broken. That
+    /// is not promised if it has started with only one, or has no room.
     fn check_stuck_rollouts(&mut self) {
         let emptied = self.apps.evictions.iter().find_map(|eviction| {
             let app = &self.apps.all[eviction.app];

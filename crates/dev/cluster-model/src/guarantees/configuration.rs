@@ -54,7 +54,9 @@ impl World {
                 && matches!(machine.power, Power::Rebooting { .. })
                 && self.history.nodes[*other].last_ended_boot == Some(machine.boot)
         });
-        if let Some((other, _)) = other.filter(|_| is_member(name)) {
+        if is_member(name)
+            && let Some((other, _)) = other
+        {
             let explanation = format!("{name} reboots while {other} does");
             self.violate("G3 members-reboot-together", explanation);
         }

@@ -110,8 +110,8 @@ impl World {
         true
     }
 
-    /// Returns how much longer a step may last after its own timeout, because a quota rejects the Pod
-    /// that would undo a guarded change. docs/guarantees.md states this time.
+    /// Returns how much longer a step may last after its own timeout, because a quota rejects the
+    /// Pod that would undo a guarded change. docs/guarantees.md states this time.
     fn wait_for_rejected_pod(&self) -> Seconds {
         let operation = self.scenario.operation;
         if operation != Operation::Configure || !self.has_fault(Fault::QuotaExceeded) {

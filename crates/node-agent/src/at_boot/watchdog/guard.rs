@@ -260,8 +260,8 @@ impl<'a> Guard<'a> {
             self.tolerate(self.remove_hooks());
         } else {
             self.begin_restore(problem)?;
-            // GRUB and the stage `rootfs` read /oem before the hook can restore it. The hook repeats
-            // what fails here.
+            // GRUB and the stage `rootfs` read /oem before the hook can restore it. The hook
+            // repeats what fails here.
             drop(self.restore());
         }
         self.print(&format!("{} now", self.describe(problem)));

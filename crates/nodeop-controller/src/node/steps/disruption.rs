@@ -274,7 +274,8 @@ async fn claim(
     if action == NodeAction::Command && claimed_by(node).is_none() {
         return claim_first(reconcile, node, entry).await;
     }
-    // The watchdog of a guarded change ends with the claim, and a new claim would not bring it back.
+    // The watchdog of a guarded change ends with the claim, and a new claim would not bring it
+    // back.
     if action == NodeAction::Reboot
         && claimed_by(node).is_none()
         && reconcile.node_op.spec.fallback_after_seconds.is_some()

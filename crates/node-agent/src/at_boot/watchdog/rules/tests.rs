@@ -270,7 +270,8 @@ proptest! {
         prop_assert!(story.play().pop().unwrap().problem().is_some());
     }
 
-    /// The node never keeps an unconfirmed change, and never reboots while it is Ready and unclaimed.
+    /// The node never keeps an unconfirmed change, and never reboots while it is Ready and
+    /// unclaimed.
     #[test]
     fn only_cancelled_or_unclaimed_change_is_undone_without_reboot(
         story in story(any_observation()),
