@@ -72,9 +72,12 @@ pub fn compare(cluster: &Cluster, controllers: Controllers) -> Comparison {
     let has_completed = good.upgrade_result(cluster) == Some(upgrade::End::Completed);
     let found = Counterexample::all(cluster, Image::Good, &good);
     let mut counterexamples = try_remedies(found, &|remedied| {
-        // The upgrade has to complete even if the workaround blocks `kubectl drain`.
+        // The upgrade has to complete even if the workaround blocks `kubectl drain`. On a single
+        // node it has to anyway, and the reboot must not be compared with a drain that was blocked.
         let mut reference = reference::run(remedied);
-        reference.verdict = Verdict::Completed;
+        if remedied.nodes().len() > 1 {
+            reference.verdict = Verdict::Completed;
+        }
         let world = good_image::run(remedied, &reference, controllers);
         Counterexample::all(remedied, Image::Good, &world.lock())
     });

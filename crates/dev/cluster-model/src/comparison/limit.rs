@@ -2,7 +2,7 @@
 
 use super::cluster::Cluster;
 use super::remedy::KnownLimitation;
-use crate::state::app::{App, Function, Harm, Storage};
+use crate::state::app::{App, Function, Harm, Storage, Update};
 use crate::world::World;
 
 impl Cluster {
@@ -40,13 +40,20 @@ impl World {
                     .iter()
                     .any(|node| has_two(node) && self.has_drain_timed_out(node))
         };
+        let apps = || 0..self.apps.all.len();
         if self.apps.all.iter().any(is_crowded) {
             Some(KnownLimitation::CrowdedPostgres)
+        } else if self.machines.len() == 1 && apps().any(|app| self.is_stuck_and_down(app)) {
+            Some(KnownLimitation::StuckRollout)
         } else {
-            (0..self.apps.all.len())
+            apps()
                 .any(|app| self.was_crowded_with_database(app))
                 .then_some(KnownLimitation::CrowdedClients)
         }
+    }
+
+    fn is_stuck_and_down(&self, app: usize) -> bool {
+        self.apps.all[app].update == Some(Update::Stuck) && self.serving_replicas(app) == 0
     }
 
     /// Returns `true` if a drain has found all of several serving replicas on the node to which

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 
-use crate::state::app::{App, Change, Function, Owner, Placement, UnhealthyPods};
+use crate::state::app::{App, Change, Function, Owner, Placement, UnhealthyPods, Update};
 
 /// A case in which `docs/guarantees.md` promises less. A violation gets its class only if its
 /// workaround works. The test's list of exceptions decides whether that class is accepted.
@@ -29,6 +29,8 @@ pub(super) enum KnownLimitation {
     LostDevice,
     /// A drain spares a single replica only if it meets the second Pod of a rolling update.
     SingleReplica,
+    /// The shutdown of the only node ends the Pods of a stuck rollout, and they come back broken.
+    StuckRollout,
     /// The user's PDB keeps a broken Pod on its node, so its volume stays attached and Longhorn's
     /// PDB blocks the drain.
     UnhealthyPodBudget,
@@ -65,6 +67,7 @@ impl KnownLimitation {
                     spread(app, hosts);
                 }
             }
+            Self::StuckRollout if app.update == Some(Update::Stuck) => app.update = None,
             Self::UnhealthyPodBudget if app.pdb.is_some() => {
                 app.unhealthy_pods = UnhealthyPods::AlwaysAllow;
             }
