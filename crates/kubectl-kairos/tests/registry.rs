@@ -215,3 +215,25 @@ async fn reaches_api_server_through_proxy_of_kubeconfig() {
         }
     }
 }
+
+#[tokio::test]
+async fn unsupported_proxy_does_not_reveal_password() {
+    let home = tempfile::tempdir().unwrap();
+    let kubeconfig = json!({
+        "current-context": "a",
+        "clusters": [{"name": "a", "cluster": {"server": "http://api.invalid:6443"}}],
+        "contexts": [{"name": "a", "context": {"cluster": "a"}}],
+    });
+    fs::write(home.path().join("kubeconfig"), kubeconfig.to_string()).unwrap();
+    for proxy in ["bob:secret@127.0.0.1:1", "ftp://bob:secret@127.0.0.1:1"] {
+        let output = Command::new(env!("CARGO_BIN_EXE_kubectl-kairos"))
+            .args(["status", "--kubeconfig=kubeconfig"])
+            .current_dir(home.path())
+            .env_clear()
+            .env("HTTPS_PROXY", proxy)
+            .output();
+        let error = String::from_utf8(output.await.unwrap().stderr).unwrap();
+        assert!(error.contains("has to start with http://"), "{error}");
+        assert!(!error.contains("secret"), "{error}");
+    }
+}

@@ -274,6 +274,11 @@ pub fn describe(error: &kube::Error) -> String {
         kube::Error::Api(status) => {
             format!("{} ({} {})", status.message, status.code, status.reason)
         }
+        // The text of these errors quotes the URL, which may contain a password.
+        kube::Error::ProxyProtocolUnsupported { .. } => {
+            "the URL of the proxy has to start with http://, https:// or socks5://".to_owned()
+        }
+        kube::Error::ProxyProtocolDisabled { .. } => "this program supports no proxy".to_owned(),
         // The text of this error may quote the response body.
         kube::Error::SerdeError(_) => "the response has an unexpected format".to_owned(),
         other => {
