@@ -139,20 +139,18 @@ pub(super) async fn find(
             !has_timed_out
         };
         // Two revisions alone prove nothing, because `OnDelete` and a partition have them too.
-        let is_rollout_stuck = pods.has_mixed_revisions() && !record.unready.is_empty();
-        let stays = if is_worth_waiting {
+        let is_rollout_stuck = record.stuck.contains(&workload)
+            || (pods.has_mixed_revisions() && pods.already_unready > 0);
+        // A Deployment would replace this Pod from its working template, but a StatefulSet uses the
+        // new one. Once that is fixed, the Pod still stays until another one is Ready.
+        let awaits_rollout = !is_worth_waiting && is_rollout_stuck && !pods.lacks_room;
+        if awaits_rollout && shortfall::is_exempt(reconcile, node) {
+            continue;
+        }
+        let stays = if is_worth_waiting || awaits_rollout {
             // A workload that was scaled down to one replica starts no replacement.
             let desired = desired(reconcile.context, &workload).await?;
             desired.may_have_several_replicas()
-        } else if is_rollout_stuck && pods.unscheduled == 0 {
-            // A Deployment would replace this Pod from its working template, but a StatefulSet
-            // uses the new one.
-            if shortfall::is_exempt(reconcile, node) {
-                continue;
-            }
-            let unready = pods.describe_unready();
-            last.stuck_rollout = Some(explain_stuck_rollout(&workload, &survivor.name, unready));
-            true
         } else {
             // If Kubernetes has not replaced the other Pods, it will not replace this one either.
             // But an ordered StatefulSet whose first Pod has no room only waits for the uncordon.
@@ -161,9 +159,14 @@ pub(super) async fn find(
                 shortfall::holding_back(reconcile, node, |other| *other == workload).await?;
             lacking.is_some_and(|lacking| lacking.is_refused() || !awaits_uncordon)
         };
-        if stays {
-            last.pods.insert(workload, survivor.name.clone());
+        if !stays {
+            continue;
         }
+        if awaits_rollout && pods.has_mixed_revisions() {
+            let unready = pods.describe_unready();
+            last.stuck_rollout = Some(explain_stuck_rollout(&workload, &survivor.name, unready));
+        }
+        last.pods.insert(workload, survivor.name.clone());
     }
     Ok(last)
 }

@@ -1,7 +1,7 @@
 //! Records the workloads of a node when it is claimed, and decides which part of that record
 //! remains when the node is released.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::names::ANNOTATION_UNVERIFIED;
 use api_types::nodeop::{CordonOwner, NodeOp, NodeStatus};
@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::api::Result;
 
-use super::pods::{is_crash_looping, may_be_between_crashes, may_crash_again, pod_id};
+use super::pods::{Revisions, is_crash_looping, may_be_between_crashes, may_crash_again, pod_id};
 use super::read::{Scope, is_ignored, ready_on_node, visit_pods};
 use super::record::{MAX_UNREADY, RecordedWorkloads};
 use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
@@ -37,6 +37,7 @@ pub(crate) async fn record(
         return Ok(record.with_short_of(&earlier).bounded());
     }
     let earlier = inheritance(node, spec.rollout.workload_timeout(), reconcile.now);
+    let mut partly_updated = BTreeSet::new();
     if spec.reboot_on_success || spec.drains() {
         let others: Vec<RecordedWorkloads> = reconcile
             .nodes
@@ -67,7 +68,7 @@ pub(crate) async fn record(
             .ready
             .retain(|workload, _| !is_ignored(reconcile.context, workload));
         record = record.bounded();
-        count_in_cluster(reconcile, node, &mut record, is_awaited).await?;
+        partly_updated = count_in_cluster(reconcile, node, &mut record, is_awaited).await?;
         for other in &others {
             record.align_with(other);
         }
@@ -76,6 +77,7 @@ pub(crate) async fn record(
         }
     }
     record.inherit(earlier);
+    record.stuck = &record.stuck & &partly_updated;
     Ok(record.bounded())
 }
 
@@ -126,13 +128,15 @@ pub(super) fn waits_for_addons(node_op: &NodeOp, node: &Node) -> bool {
 }
 
 /// Replaces the node's counts with cluster-wide counts, and adds the addons and the Pods that are
-/// already unready. Sends one list request for each namespace.
+/// already unready. Their workloads go into `stuck`, which the caller narrows to those that this
+/// returns: the workloads whose Pods have different templates. Sends one list request for each
+/// namespace.
 async fn count_in_cluster(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
     record: &mut RecordedWorkloads,
     is_awaited: impl Fn(&Workload, &Pod) -> bool,
-) -> Result<()> {
+) -> Result<BTreeSet<Workload>> {
     let with_addons = waits_for_addons(reconcile.node_op, node);
     let soak = min_ready(&reconcile.node_op.spec);
     let mut totals: ReadyCounts = record
@@ -142,6 +146,10 @@ async fn count_in_cluster(
         .map(|workload| (workload, 0))
         .collect();
     let mut addons = ReadyCounts::new();
+    let mut revisions: BTreeMap<Workload, Revisions> = totals
+        .keys()
+        .map(|workload| (workload.clone(), Revisions::default()))
+        .collect();
     let namespaces: BTreeSet<String> = totals
         .keys()
         .map(|workload| workload.namespace.clone())
@@ -152,6 +160,9 @@ async fn count_in_cluster(
             let is_addon = with_addons && workload.is_addon();
             if !is_addon && !totals.contains_key(&workload) {
                 return;
+            }
+            if let Some(revisions) = revisions.get_mut(&workload) {
+                revisions.add(pod);
             }
             // A crash of an addon's Pod fails this node wherever the Pod runs, so an unstable Pod
             // is recorded as already unready.
@@ -167,6 +178,7 @@ async fn count_in_cluster(
                     && record.unready.len() < MAX_UNREADY
                 {
                     record.unready.insert(pod_id(pod));
+                    record.stuck.insert(workload);
                 }
             } else if let Some(total) = totals.get_mut(&workload) {
                 *total += 1;
@@ -177,7 +189,8 @@ async fn count_in_cluster(
         visit_pods(reconcile.context, Scope::Namespace(namespace), count).await?;
     }
     record.ready.extend(totals.into_iter().chain(addons));
-    Ok(())
+    revisions.retain(|_, revisions| revisions.are_mixed());
+    Ok(revisions.into_keys().collect())
 }
 
 /// How an operation ends on a node. This decides what happens to the record of its workloads.

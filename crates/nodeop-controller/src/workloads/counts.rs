@@ -3,7 +3,7 @@
 //! Both waits and the drain ask whether a replacement is coming, and all take the answer from
 //! [`PodCounts`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_types::PodExt as _;
@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 
-use super::pods::{Runs, is_late, is_steady, may_crash_again, readiness_age, restarts};
+use super::pods::{Revisions, Runs, is_late, is_steady, may_crash_again, readiness_age, restarts};
 use super::record::RecordedWorkloads;
 use super::unready::{Cause, UnreadyPod};
 use super::workload::Workload;
@@ -20,8 +20,6 @@ use super::workload::Workload;
 /// Maximum number of upgraded nodes that fail at once because of another node's workloads. Without
 /// a limit, an outage of the application itself would fail every node that runs it.
 pub(super) const MAX_FAILED_UPGRADED_NODES: usize = 3;
-/// The label in which a StatefulSet names the template of a Pod.
-const LABEL_REVISION: &str = "controller-revision-hash";
 
 /// The result of counting the Pods of a node's workloads.
 #[derive(Debug, Default)]
@@ -98,8 +96,11 @@ pub(crate) struct PodCounts {
     pub survivor: Option<ReadyPod>,
     /// `true` if a Pod on this node has restarted or stopped being Ready since the previous count.
     pub has_restarted: bool,
-    /// Up to two of the templates that the Pods of a StatefulSet have.
-    pub(super) revisions: BTreeSet<String>,
+    /// `true` if the scheduler has found no node for a Pod, and not just has yet to see it.
+    pub lacks_room: bool,
+    pub(super) revisions: Revisions,
+    /// One of the Pods that `already_unready` counts.
+    pub(super) first_already_unready: Option<UnreadyPod>,
     /// One unready Pod for each location that has any.
     pub(super) unready: BTreeMap<Location, UnreadyPod>,
 }
@@ -128,10 +129,7 @@ impl PodCounts {
             self.terminating += u32::from(!is_late(pod, now));
             return;
         }
-        if !self.has_mixed_revisions() {
-            let revision = pod.labels().get(LABEL_REVISION);
-            self.revisions.extend(revision.cloned());
-        }
+        self.revisions.add(pod);
         let has_restarted = location == Location::ThisNode && runs.is_interrupted(pod);
         self.has_restarted |= has_restarted;
         let host = pod.node_name().and_then(|host| nodes.get(host));
@@ -151,10 +149,13 @@ impl PodCounts {
         }
         if record.was_unready(pod) && !has_restarted {
             self.already_unready += 1;
+            self.first_already_unready
+                .get_or_insert_with(|| UnreadyPod::from_pod(pod));
             return;
         }
         if location == Location::NoNode {
             self.unscheduled += 1;
+            self.lacks_room |= pod.condition("PodScheduled").is_some();
         } else {
             self.starting += 1;
         }
@@ -202,12 +203,16 @@ impl PodCounts {
 
     /// Returns `true` if these are the Pods of a StatefulSet whose update has reached only some.
     pub(crate) fn has_mixed_revisions(&self) -> bool {
-        self.revisions.len() > 1
+        self.revisions.are_mixed()
     }
 
-    /// Describes a Pod that is not Ready, unless all of those were unready before the drain.
+    /// Describes a Pod that is not Ready.
     pub(crate) fn describe_unready(&self) -> Option<String> {
-        self.unready.values().next().map(UnreadyPod::to_string)
+        self.unready
+            .values()
+            .chain(&self.first_already_unready)
+            .next()
+            .map(UnreadyPod::to_string)
     }
 
     pub(crate) fn is_unready_on_upgraded_node(&self) -> bool {

@@ -83,6 +83,24 @@ impl Runs {
     }
 }
 
+/// The templates that the Pods of a StatefulSet have. Keeps at most two.
+#[derive(Debug, Default)]
+pub(super) struct Revisions(BTreeSet<String>);
+
+impl Revisions {
+    pub(super) fn add(&mut self, pod: &Pod) {
+        if !self.are_mixed() {
+            let revision = pod.labels().get("controller-revision-hash");
+            self.0.extend(revision.cloned());
+        }
+    }
+
+    /// Returns `true` if an update has reached only some of the Pods.
+    pub(super) fn are_mixed(&self) -> bool {
+        self.0.len() > 1
+    }
+}
+
 /// Returns a short hash of the Pod's UID.
 pub(super) fn pod_id(pod: &Pod) -> String {
     format!("{:.5}", short_hash(&[&pod.uid().unwrap_or_default()]))

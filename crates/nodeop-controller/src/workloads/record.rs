@@ -43,6 +43,10 @@ pub(crate) struct RecordedWorkloads {
     /// fails because these Pods stay unready.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unready: BTreeSet<String>,
+    /// The StatefulSets whose rollout was stuck: their Pods had different templates, and one was
+    /// unready. The Pods cannot show that later, while the user replaces the broken ones.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub stuck: BTreeSet<Workload>,
     /// The number of further workloads for which `ready` has no room.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub omitted: Option<NonZeroUsize>,
@@ -104,6 +108,7 @@ impl RecordedWorkloads {
                 .collect(),
             ready,
             unready: self.unready.clone(),
+            stuck: self.stuck.clone(),
             ..Self::default()
         }
     }
@@ -148,6 +153,7 @@ impl RecordedWorkloads {
     pub(super) fn only_short(&self) -> Self {
         Self {
             unready: self.unready.clone(),
+            stuck: self.stuck.clone(),
             ..Self::default()
         }
         .with_short_of(self)
@@ -176,6 +182,7 @@ impl RecordedWorkloads {
         self.pdbs.extend(earlier.pdbs);
         self.protected.extend(earlier.protected);
         self.unready.extend(earlier.unready);
+        self.stuck.extend(earlier.stuck);
         self.inherited = !earlier.ready.is_empty() && earlier.interrupted_at.is_none();
         self.unreplaced.extend(earlier.unreplaced);
         raise(&mut self.ready, earlier.ready);
@@ -185,6 +192,7 @@ impl RecordedWorkloads {
     /// Raises each count to the count in the record of another node in progress. The Pods that the
     /// other drain has evicted are missing now, but will be back.
     pub(crate) fn align_with(&mut self, other: &Self) {
+        self.stuck.extend(other.stuck.iter().cloned());
         for (workload, count) in &mut self.ready {
             *count = other
                 .ready
@@ -224,6 +232,11 @@ impl RecordedWorkloads {
             omitted: NonZeroUsize::new(total - ready.len()),
             protected: self
                 .protected
+                .into_iter()
+                .filter(|workload| ready.contains_key(workload))
+                .collect(),
+            stuck: self
+                .stuck
                 .into_iter()
                 .filter(|workload| ready.contains_key(workload))
                 .collect(),

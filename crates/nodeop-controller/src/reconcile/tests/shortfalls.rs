@@ -264,6 +264,78 @@ mod last_pod {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn stuck_rollout_names_pod_that_was_broken_before_drain() {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        deploy(&world, "StatefulSet", "db", &["b", "a"], &revision("old"));
+        world.patch(&pod_path("db-0"), revision("new"));
+        set_pod_ready(&world, "db-0", false);
+        // An earlier drain has broken `db-0`.
+        let record = json!({"short": {"StatefulSet shop/db": 2}});
+        annotate(&world, "b", &json!({RECORD: record.to_string()}));
+        run_for(&mut world, 700).await;
+        let message = message(&world, "a");
+        assert!(message.contains("is stuck (Pod db-0 on b"), "{message}");
+    }
+
+    /// The user follows the advice: reverts the template, and deletes the broken Pods.
+    #[tokio::test(start_paused = true)]
+    async fn stays_until_stuck_rollout_has_recovered() {
+        let mut world = drain_with_broken_pods("new", |_| {}).await;
+        let mut stays_after = async |step: &str, change: &dyn Fn(&World)| {
+            change(&world);
+            run_for(&mut world, 30).await;
+            assert!(exists(&world, "db-1"), "{step}");
+        };
+        stays_after("the deletion", &|world| {
+            let deleted = json!({"metadata": {"deletionTimestamp": world.now(),
+                "finalizers": ["terminating"]}});
+            world.patch(&pod_path("db-0"), deleted.clone());
+            world.patch(&pod_path("db-2"), deleted);
+        })
+        .await;
+        stays_after("the creation", &|world| {
+            world.remove(&pod_path("db-2"));
+            add_pod(world, "StatefulSet", "db-0", "", &revision("old"));
+            let new = json!({"spec": {"nodeName": null}, "status": {"conditions": null}});
+            world.patch(&pod_path("db-0"), new);
+        })
+        .await;
+        stays_after("the scheduling", &|world| {
+            world.patch(&pod_path("db-0"), json!({"spec": {"nodeName": "b"}}));
+        })
+        .await;
+        assert!(!message(&world, "a").contains("is stuck"));
+
+        set_pod_ready(&world, "db-0", true);
+        run_for(&mut world, 30).await;
+        assert!(!exists(&world, "db-1"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn leaves_stuck_rollout_that_is_scaled_down() {
+        let mut world = drain_with_broken_pods("new", |_| {}).await;
+        let one = json!({"spec": {"replicas": 1}});
+        world.patch(&owner_path("StatefulSet", "db"), one);
+        run_for(&mut world, 30).await;
+        assert!(!exists(&world, "db-1"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unready_pod_of_other_workload_makes_no_rollout_stuck() {
+        let mut world = rolling(&["a", "b"], &json!({}));
+        deploy(&world, "StatefulSet", "db", &["a", "a"], &revision("old"));
+        world.patch(&pod_path("db-1"), revision("canary"));
+        deploy(&world, "Deployment", "web", &["a", "a"], &json!({}));
+        set_pod_ready(&world, "web-1", false);
+        settle(&mut world).await;
+        add_pod(&world, "StatefulSet", "db-0", "b", &revision("old"));
+        set_pod_ready(&world, "db-0", false);
+        assert!(exists(&world, "db-1"));
+        run_for(&mut world, 700).await;
+        assert!(!exists(&world, "db-1"));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn leaves_without_rollout() {
         let world = drain_with_broken_pods("old", |_| {}).await;
         assert!(!exists(&world, "db-1"));
