@@ -96,7 +96,7 @@ pub(crate) struct PodCounts {
     pub survivor: Option<ReadyPod>,
     /// `true` if a Pod on this node has restarted or stopped being Ready since the previous count.
     pub has_restarted: bool,
-    /// `true` if the scheduler has found no node for a Pod, and not just has yet to see it.
+    /// `true` if the scheduler has tried a Pod and found no node for it.
     pub lacks_room: bool,
     pub(super) revisions: Revisions,
     /// One of the Pods that `already_unready` counts.
