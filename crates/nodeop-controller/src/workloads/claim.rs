@@ -10,9 +10,12 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::api::Result;
 
-use super::pods::{Revisions, is_crash_looping, may_be_between_crashes, may_crash_again, pod_id};
+use super::pods::{
+    Revisions, is_crash_looping, may_be_between_crashes, may_crash_again, pod_id, readiness_age,
+};
 use super::read::{Scope, is_ignored, ready_on_node, visit_pods};
 use super::record::{MAX_UNREADY, RecordedWorkloads};
+use super::unready::Cause;
 use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
 use crate::annotations::claims::{self, Cordon, Owner, RecordChange, claimed_by};
 use crate::annotations::repair::has_cordon_of_failure;
@@ -37,7 +40,7 @@ pub(crate) async fn record(
         return Ok(record.with_short_of(&earlier).bounded());
     }
     let earlier = inheritance(node, spec.rollout.workload_timeout(), reconcile.now);
-    let mut partly_updated = BTreeSet::new();
+    let mut rollouts = BTreeMap::new();
     if spec.reboot_on_success || spec.drains() {
         let others: Vec<RecordedWorkloads> = reconcile
             .nodes
@@ -68,7 +71,7 @@ pub(crate) async fn record(
             .ready
             .retain(|workload, _| !is_ignored(reconcile.context, workload));
         record = record.bounded();
-        partly_updated = count_in_cluster(reconcile, node, &mut record, is_awaited).await?;
+        rollouts = count_in_cluster(reconcile, node, &mut record, is_awaited).await?;
         for other in &others {
             record.align_with(other);
         }
@@ -77,8 +80,49 @@ pub(crate) async fn record(
         }
     }
     record.inherit(earlier);
-    record.stuck = &record.stuck & &partly_updated;
+    update_stuck_rollouts(&mut record, &rollouts);
     Ok(record.bounded())
+}
+
+/// The templates of a workload's Pods at the claim.
+#[derive(Default)]
+struct Rollout {
+    all: Revisions,
+    ready: Revisions,
+    has_already_unready: bool,
+    /// Those of the Pods that were already unready, and are not just starting.
+    failing: Revisions,
+}
+
+impl Rollout {
+    /// The first Pod of a healthy rollout is unready too. If that made its template count as
+    /// broken, an image that breaks the workload would pass. So the Pod has to show an error, or to
+    /// have used up the `timeout` that a replacement would get.
+    fn add_already_unready(&mut self, pod: &Pod, timeout: SignedDuration, now: Timestamp) {
+        self.has_already_unready = true;
+        let has_error = !Cause::from_pod(pod).is_normal_start() || is_crash_looping(pod, now);
+        if has_error || readiness_age(pod, now) >= Some(timeout) {
+            self.failing.add(pod);
+        }
+    }
+}
+
+/// Adds the rollouts that are stuck now, and removes what earlier records say about those that have
+/// recovered.
+fn update_stuck_rollouts(record: &mut RecordedWorkloads, rollouts: &BTreeMap<Workload, Rollout>) {
+    let is_partial = |rollout: &Rollout| rollout.all.are_mixed();
+    record
+        .stuck
+        .retain(|workload| rollouts.get(workload).is_some_and(is_partial));
+    for (workload, rollout) in rollouts {
+        if is_partial(rollout) && rollout.has_already_unready {
+            record.stuck.insert(workload.clone());
+            record
+                .broken_revisions
+                .extend(rollout.failing.ids().clone());
+        }
+        record.broken_revisions = &record.broken_revisions - rollout.ready.ids();
+    }
 }
 
 /// Returns the part of a node's record that its next claim inherits.
@@ -128,17 +172,17 @@ pub(super) fn waits_for_addons(node_op: &NodeOp, node: &Node) -> bool {
 }
 
 /// Replaces the node's counts with cluster-wide counts, and adds the addons and the Pods that are
-/// already unready. Their workloads go into `stuck`, which the caller narrows to those that this
-/// returns: the workloads whose Pods have different templates. Sends one list request for each
-/// namespace.
+/// already unready. Sends one list request for each namespace.
 async fn count_in_cluster(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
     record: &mut RecordedWorkloads,
     is_awaited: impl Fn(&Workload, &Pod) -> bool,
-) -> Result<BTreeSet<Workload>> {
+) -> Result<BTreeMap<Workload, Rollout>> {
     let with_addons = waits_for_addons(reconcile.node_op, node);
-    let soak = min_ready(&reconcile.node_op.spec);
+    let spec = &reconcile.node_op.spec;
+    let soak = min_ready(spec);
+    let timeout = SignedDuration::from_secs(spec.rollout.workload_timeout().into());
     let mut totals: ReadyCounts = record
         .without_daemon_sets()
         .ready
@@ -146,9 +190,9 @@ async fn count_in_cluster(
         .map(|workload| (workload, 0))
         .collect();
     let mut addons = ReadyCounts::new();
-    let mut revisions: BTreeMap<Workload, Revisions> = totals
+    let mut rollouts: BTreeMap<Workload, Rollout> = totals
         .keys()
-        .map(|workload| (workload.clone(), Revisions::default()))
+        .map(|workload| (workload.clone(), Rollout::default()))
         .collect();
     let namespaces: BTreeSet<String> = totals
         .keys()
@@ -161,9 +205,9 @@ async fn count_in_cluster(
             if !is_addon && !totals.contains_key(&workload) {
                 return;
             }
-            if let Some(revisions) = revisions.get_mut(&workload) {
-                revisions.add(pod);
-            }
+            let mut of_addon = Rollout::default();
+            let rollout = rollouts.get_mut(&workload).unwrap_or(&mut of_addon);
+            rollout.all.add(pod);
             // A crash of an addon's Pod fails this node wherever the Pod runs, so an unstable Pod
             // is recorded as already unready.
             let is_unstable = is_addon
@@ -178,10 +222,11 @@ async fn count_in_cluster(
                     && record.unready.len() < MAX_UNREADY
                 {
                     record.unready.insert(pod_id(pod));
-                    record.stuck.insert(workload);
+                    rollout.add_already_unready(pod, timeout, reconcile.now);
                 }
             } else if let Some(total) = totals.get_mut(&workload) {
                 *total += 1;
+                rollout.ready.add(pod);
             } else if addons.len() < MAX_ADDONS {
                 *addons.entry(workload).or_default() += 1;
             }
@@ -189,8 +234,7 @@ async fn count_in_cluster(
         visit_pods(reconcile.context, Scope::Namespace(namespace), count).await?;
     }
     record.ready.extend(totals.into_iter().chain(addons));
-    revisions.retain(|_, revisions| revisions.are_mixed());
-    Ok(revisions.into_keys().collect())
+    Ok(rollouts)
 }
 
 /// How an operation ends on a node. This decides what happens to the record of its workloads.

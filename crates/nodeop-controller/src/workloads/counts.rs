@@ -78,7 +78,7 @@ pub(crate) struct PodCounts {
     pub ready_here: u32,
     /// The unready Pods that have a node, excluding the Pods that were unready before the drain.
     pub starting: u32,
-    /// The Pods that were unready before the drain, and still are.
+    /// The Pods that were unready before the drain, or whose template was, and still are.
     pub already_unready: u32,
     /// The Pods without a node.
     pub unscheduled: u32,
@@ -208,11 +208,14 @@ impl PodCounts {
 
     /// Describes a Pod that is not Ready.
     pub(crate) fn describe_unready(&self) -> Option<String> {
+        self.first_unready().map(UnreadyPod::to_string)
+    }
+
+    fn first_unready(&self) -> Option<&UnreadyPod> {
         self.unready
             .values()
             .chain(&self.first_already_unready)
             .next()
-            .map(UnreadyPod::to_string)
     }
 
     pub(crate) fn is_unready_on_upgraded_node(&self) -> bool {
@@ -263,7 +266,7 @@ impl MissingReplicas {
 
     /// Returns a text such as `Deployment shop/web (1 of 2 Ready, Pod web-1 on a: Error)`.
     pub(super) fn describe(&self) -> String {
-        self.describe_with(self.pods.unready.values().next())
+        self.describe_with(self.pods.first_unready())
     }
 
     /// Like [`describe`](Self::describe), with this Pod as the example.

@@ -83,15 +83,14 @@ impl Runs {
     }
 }
 
-/// The templates that the Pods of a StatefulSet have. Keeps at most two.
+/// The IDs of the templates that some Pods of a StatefulSet have. Keeps at most two.
 #[derive(Debug, Default)]
 pub(super) struct Revisions(BTreeSet<String>);
 
 impl Revisions {
     pub(super) fn add(&mut self, pod: &Pod) {
         if !self.are_mixed() {
-            let revision = pod.labels().get("controller-revision-hash");
-            self.0.extend(revision.cloned());
+            self.0.extend(revision_id(pod));
         }
     }
 
@@ -99,6 +98,16 @@ impl Revisions {
     pub(super) fn are_mixed(&self) -> bool {
         self.0.len() > 1
     }
+
+    pub(super) fn ids(&self) -> &BTreeSet<String> {
+        &self.0
+    }
+}
+
+/// Returns a short hash that identifies the template of a StatefulSet's Pod in the whole cluster.
+pub(super) fn revision_id(pod: &Pod) -> Option<String> {
+    let revision = pod.labels().get("controller-revision-hash")?;
+    Some(short_hash(&[&pod.namespace()?, revision]))
 }
 
 /// Returns a short hash of the Pod's UID.

@@ -11,13 +11,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
+use api_types::PodExt as _;
 use api_types::names::ANNOTATION_WORKLOADS;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::pods::pod_id;
+use super::pods::{pod_id, revision_id};
 use super::workload::{ReadyCounts, Workload};
 use crate::state::observed::annotation;
 
@@ -47,6 +48,11 @@ pub(crate) struct RecordedWorkloads {
     /// unready. The Pods cannot show that later, while the user replaces the broken ones.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub stuck: BTreeSet<Workload>,
+    /// The IDs of the templates of these StatefulSets that had a failing Pod and no Ready one. A
+    /// replacement with such a template does not test the image. A claim that finds a Ready Pod
+    /// with it removes it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub broken_revisions: BTreeSet<String>,
     /// The number of further workloads for which `ready` has no room.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub omitted: Option<NonZeroUsize>,
@@ -88,9 +94,11 @@ impl RecordedWorkloads {
         serde_json::to_string(self).ok()
     }
 
-    /// Returns `true` if the Pod was not Ready before the drain either.
+    /// Returns `true` if the Pod was not Ready before the drain either, or has a node and a
+    /// template that did not work then.
     pub(crate) fn was_unready(&self, pod: &Pod) -> bool {
-        self.unready.contains(&pod_id(pod))
+        let is_broken = revision_id(pod).is_some_and(|id| self.broken_revisions.contains(&id));
+        self.unready.contains(&pod_id(pod)) || (is_broken && pod.node_name().is_some())
     }
 
     /// Returns the part of the record that is about these workloads.
@@ -109,6 +117,7 @@ impl RecordedWorkloads {
             ready,
             unready: self.unready.clone(),
             stuck: self.stuck.clone(),
+            broken_revisions: self.broken_revisions.clone(),
             ..Self::default()
         }
     }
@@ -154,6 +163,7 @@ impl RecordedWorkloads {
         Self {
             unready: self.unready.clone(),
             stuck: self.stuck.clone(),
+            broken_revisions: self.broken_revisions.clone(),
             ..Self::default()
         }
         .with_short_of(self)
@@ -183,6 +193,7 @@ impl RecordedWorkloads {
         self.protected.extend(earlier.protected);
         self.unready.extend(earlier.unready);
         self.stuck.extend(earlier.stuck);
+        self.broken_revisions.extend(earlier.broken_revisions);
         self.inherited = !earlier.ready.is_empty() && earlier.interrupted_at.is_none();
         self.unreplaced.extend(earlier.unreplaced);
         raise(&mut self.ready, earlier.ready);
@@ -193,6 +204,8 @@ impl RecordedWorkloads {
     /// other drain has evicted are missing now, but will be back.
     pub(crate) fn align_with(&mut self, other: &Self) {
         self.stuck.extend(other.stuck.iter().cloned());
+        self.broken_revisions
+            .extend(other.broken_revisions.iter().cloned());
         for (workload, count) in &mut self.ready {
             *count = other
                 .ready
@@ -241,6 +254,9 @@ impl RecordedWorkloads {
                 .filter(|workload| ready.contains_key(workload))
                 .collect(),
             unready: first_that_fit(self.unready, String::len)
+                .take(MAX_UNREADY)
+                .collect(),
+            broken_revisions: first_that_fit(self.broken_revisions, String::len)
                 .take(MAX_UNREADY)
                 .collect(),
             ready,

@@ -42,6 +42,11 @@ pub(super) fn deploy(world: &World, kind: &str, app: &str, nodes: &[&str], chang
     }
 }
 
+/// Returns the label that says which template a Pod of a StatefulSet has.
+pub(super) fn revision(hash: &str) -> Value {
+    json!({"metadata": {"labels": {"controller-revision-hash": hash}}})
+}
+
 pub(super) fn set_pod_ready(world: &World, name: &str, is_ready: bool) {
     let status = if is_ready { "True" } else { "False" };
     let ready = json!({"type": "Ready", "status": status, "lastTransitionTime": world.now()});

@@ -680,3 +680,128 @@ async fn second_wave_waits_for_protected_job() {
         assert!(!exists(&world, "db-0") && is_written(&world, "b"), "{job}");
     }
 }
+
+/// The StatefulSet `db` has Ready Pods with the template `old`, and an unready one on `c`. It
+/// replaces `db-0`, which does not start.
+mod stuck_rollout {
+    use super::*;
+
+    /// The state of `db-2` before the upgrade.
+    #[derive(Clone, Copy)]
+    enum Unready {
+        Starting,
+        TimedOut,
+        PullFailing,
+        /// Without a readiness probe, and so Ready a moment ago.
+        CrashLooping,
+    }
+    use Unready::{CrashLooping, PullFailing, Starting, TimedOut};
+
+    /// The state and the template of `db-2`, the template of the replacement, and whether the image
+    /// is to blame.
+    const CASES: [(Unready, &str, &str, bool); 6] = [
+        (TimedOut, "new", "new", false),
+        (PullFailing, "new", "new", false),
+        (CrashLooping, "new", "new", false),
+        // A healthy rollout.
+        (Starting, "new", "new", true),
+        // A broken canary, behind a partition.
+        (TimedOut, "new", "old", true),
+        // A standby, whose template works for other Pods.
+        (TimedOut, "old", "old", true),
+    ];
+
+    fn deploy_db(world: &World, nodes: &[&str], unready: Unready, template: &str) {
+        deploy(world, "StatefulSet", "db", nodes, &revision("old"));
+        let running = json!({"running": {}});
+        let (seconds, restarts, state) = match unready {
+            Starting => (300, 0, running),
+            TimedOut => (600, 0, running),
+            PullFailing => (5, 0, json!({"waiting": {"reason": "ImagePullBackOff"}})),
+            CrashLooping => (5, 3, running),
+        };
+        let since = world.now() - SignedDuration::from_secs(seconds);
+        let status = json!({"status": {
+            "conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": since}],
+            "containerStatuses": [{"name": "app", "restartCount": restarts, "state": state}]}});
+        world.patch(&pod_path("db-2"), with(revision(template), &status));
+    }
+
+    fn replace_on_first_node(world: &World, template: &str) {
+        add_pod(world, "StatefulSet", "db-0", "a", &revision(template));
+        set_pod_ready(world, "db-0", false);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn fails_no_completed_node() {
+        for (unready, template, replacement, is_blamed) in CASES {
+            let mut world = draining_upgrade(&["a", "b", "c"], &json!({"excludeNodes": ["a"]}));
+            deploy_db(&world, &["b", "b", "c"], unready, template);
+            settle(&mut world).await;
+            replace_on_first_node(&world, replacement);
+            run_for(&mut world, 700).await;
+            assert!(exists(&world, "db-1"));
+            if is_blamed {
+                assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "db-0 on a");
+            } else {
+                assert!(!is_unverified(&world, "a"));
+                let message = message(&world, "b");
+                assert!(message.contains("shop/db is stuck (Pod db-0"), "{message}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn fails_no_rebooted_node() {
+        for (unready, template, replacement, is_blamed) in CASES {
+            let mut world = draining_upgrade(&["a", "b", "c"], &json!({}));
+            deploy_db(&world, &["a", "b", "c"], unready, template);
+            world.reach("a", NodeStep::Verifying).await;
+            replace_on_first_node(&world, replacement);
+            wait_out_workload_timeout(&mut world).await;
+            if is_blamed {
+                assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "db-0 on a");
+                continue;
+            }
+            assert_eq!(world.entry("a").phase, NodePhase::Completed);
+            let warning = warning(&world, "a", "WorkloadsNotReady").unwrap();
+            assert!(warning.contains("Pod db-0 on a"), "{warning}");
+
+            run_for(&mut world, 700).await;
+            assert!(exists(&world, "db-1"));
+            assert_eq!(world.entry("a").phase, NodePhase::Completed);
+            let message = message(&world, "b");
+            assert!(message.contains("shop/db is stuck"), "{message}");
+        }
+    }
+
+    /// The first attempt fails for another reason. Before the next one, all Pods of `db` get the
+    /// new template, which may work by then.
+    #[tokio::test(start_paused = true)]
+    async fn next_attempt_remembers_template_until_it_works() {
+        for (works, expected) in [(false, NodePhase::Completed), (true, NodePhase::Failed)] {
+            let mut world = draining_upgrade(&["a", "b", "c"], &json!({}));
+            deploy_db(&world, &["a", "b", "c"], TimedOut, "new");
+            deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
+            world.reach("a", NodeStep::Verifying).await;
+            add_unready_pod(&world, "ReplicaSet", "web-1", "a");
+            wait_out_workload_timeout(&mut world).await;
+            assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "shop/web");
+
+            world.remove(&pod_path("web-1"));
+            add_pod(&world, "ReplicaSet", "web-2", "b", &json!({}));
+            world.patch(&pod_path("db-1"), revision("new"));
+            replace_on_first_node(&world, "new");
+            for pod in ["db-0", "db-1", "db-2"] {
+                set_pod_ready(&world, pod, works);
+            }
+            next_attempt(&world, &json!({"spec": {"image": "os:v3"}}));
+            world.reach("a", NodeStep::Rebooting).await;
+            world.boot("a", "boot-3");
+            world.reach("a", NodeStep::Verifying).await;
+            replace_on_first_node(&world, "new");
+            wait_out_workload_timeout(&mut world).await;
+            assert_eq!(world.entry("a").phase, expected);
+        }
+    }
+}

@@ -227,10 +227,6 @@ mod last_pod {
         }
     }
 
-    fn revision(hash: &str) -> Value {
-        json!({"metadata": {"labels": {"controller-revision-hash": hash}}})
-    }
-
     /// Returns a cluster in which `db-2` is broken, and has this revision like the broken
     /// replacement of the evicted `db-0`. The drain of `a` has waited ten minutes with `db-1`.
     async fn drain_with_broken_pods(hash: &str, prepare: impl FnOnce(&World)) -> World {
