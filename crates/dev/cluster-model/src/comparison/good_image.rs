@@ -11,9 +11,10 @@ use super::upgrade::End;
 use crate::machines::claimant;
 use crate::run::{Controllers, run_until};
 use crate::scenario::MAIN;
-use crate::state::app::{Function, Startup, Update};
+use crate::state::app::{App, Function, Placement, Startup, Update};
+use crate::state::history::{entries, has_failed};
 use crate::state::pod::Run;
-use crate::store::Kind;
+use crate::store::{Kind, text};
 use crate::time::Seconds;
 use crate::world::World;
 
@@ -41,6 +42,7 @@ pub(super) fn run(
         let Some(end) = world.upgrade_result(cluster) else {
             return false;
         };
+        world.check_blame_for_stuck_rollouts();
         let (class, explanation) = match (end, &long_wait) {
             _ if !is_promised => return true,
             (End::Completed, None) => return true,
@@ -113,6 +115,28 @@ impl World {
         if let Some(name) = emptied {
             let explanation = format!("the last Pod of {name} with a working template is evicted");
             self.violate("G9 stuck-rollout-emptied", explanation);
+        }
+    }
+
+    /// Checks that no node has failed because of a stuck rollout that has room. Such a rollout may
+    /// stop an upgrade, but the user would roll back a good image if a node got the blame.
+    fn check_blame_for_stuck_rollouts(&mut self) {
+        let node_ops = self.store.list(Kind::NodeOp);
+        let is_blamed = |app: &App| {
+            node_ops.iter().flat_map(entries).any(|(_, entry)| {
+                has_failed(entry)
+                    && entry["reason"] == "WorkloadsNotReady"
+                    && text(&entry["message"]).contains(&format!("Pod {}-", app.name))
+            })
+        };
+        let blamed = self.apps.all.iter().find(|app| {
+            app.update == Some(Update::Stuck)
+                && app.placement != Placement::Oversized
+                && is_blamed(app)
+        });
+        if let Some(app) = blamed {
+            let explanation = format!("a node has failed for the broken template of {}", app.name);
+            self.violate("G6 stuck-rollout-blamed", explanation);
         }
     }
 
