@@ -258,6 +258,11 @@ impl World {
                 self.history.node(node).failed_images.insert(image);
             }
         } else if !never_ready && !has_failed_before {
+            // The user has retried, and the node has failed again without another command. That is
+            // a new failure, which gets its own rollback.
+            if matches!(attempt.result, Some(NodeResult::FailedAfterCommand { .. })) {
+                attempt.rollbacks = 0;
+            }
             attempt.result = Some(NodeResult::FailedBeforeCommand { run });
         }
     }

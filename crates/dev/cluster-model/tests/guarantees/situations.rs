@@ -314,6 +314,16 @@ mod rollback {
     }
 
     #[test]
+    fn retry_after_failed_rollback_rolls_back_again() {
+        let ending = play(
+            "RollbackUpgrade/Single/ControlPlane/ImageFailsVerification\
+             /RollbackDraining+0:RestartAndRetry/RollbackRunning+2:DeleteJob",
+        );
+        assert_eq!(rollback_phase(&ending, "cp1"), "Completed");
+        assert_eq!(ending.machines["cp1"].version, "v1");
+    }
+
+    #[test]
     fn fallback_of_boot_loader_becomes_permanent() {
         let ending = play(&format!("{ROLLS_BACK}/ImageDoesNotBoot"));
         assert_rolled_back(&ending, "w1");
