@@ -90,7 +90,7 @@ struct Rollout {
     all: Revisions,
     ready: Revisions,
     has_already_unready: bool,
-    /// Those of the Pods that were already unready, and are not just starting.
+    /// The templates of the Pods that were already unready, and are not just starting.
     failing: Revisions,
 }
 

@@ -78,7 +78,7 @@ pub(crate) struct PodCounts {
     pub ready_here: u32,
     /// The unready Pods that have a node, excluding the Pods that were unready before the drain.
     pub starting: u32,
-    /// The Pods that were unready before the drain, or whose template was, and still are.
+    /// The unready Pods that were unready before the drain too, or have a broken template.
     pub already_unready: u32,
     /// The Pods without a node.
     pub unscheduled: u32,

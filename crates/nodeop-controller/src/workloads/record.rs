@@ -49,8 +49,8 @@ pub(crate) struct RecordedWorkloads {
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub stuck: BTreeSet<Workload>,
     /// The IDs of the templates of these StatefulSets that had a failing Pod and no Ready one. A
-    /// replacement with such a template does not test the image. A claim that finds a Ready Pod
-    /// with it removes it.
+    /// replacement with such a template does not test the image. A later claim removes an ID if
+    /// it finds a Ready Pod with that template.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub broken_revisions: BTreeSet<String>,
     /// The number of further workloads for which `ready` has no room.
