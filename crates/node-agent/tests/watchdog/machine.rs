@@ -417,25 +417,22 @@ impl Machine {
     }
 
     /// Runs a step of `node-agent configuration`. Returns its termination message if it fails.
+    ///
+    /// The step has a process of its own, as in a Pod, because it writes a binary and runs it.
+    /// Here, a process that another test starts could hold that file open for writing.
     pub(crate) fn step(&self, step: &str, owner: &str) -> Result<(), String> {
         let line = format!("node-agent configuration {step} --owner={owner} --seconds=1800");
-        let node_agent::Step::Configuration(args) =
-            node_agent::Args::parse_from(line.split(' ')).step
-        else {
-            return Err(line);
-        };
-        let variables = [
-            ("HOST_DIR".into(), self.directory.path().into()),
-            ("NODE_NAME".into(), "node-1".into()),
-        ];
-        let container = Container {
-            root: self.path("image"),
-            commands: Commands::new(variables, fs::File::create(self.path("log")).unwrap()),
-            kernel: self,
-        };
-        node_agent::steps::configuration::run(&args, &container)
-            .map(drop)
-            .map_err(|failure| failure.result.to_string())
+        let process = own_binary(&env::current_exe().unwrap())
+            .args(["--exact", "machine::step_process"])
+            .env("STEP_COMMAND", line)
+            .env("HOST_DIR", self.directory.path())
+            .output()
+            .unwrap();
+        let log = String::from_utf8_lossy(&process.stdout);
+        assert!(process.status.success(), "{log}");
+        let result = serde_json::from_str(&self.read("result")).unwrap();
+        fs::remove_file(self.path("result")).unwrap();
+        result
     }
 
     /// Runs the node agent's preflight for the image that the machine was upgraded to.
@@ -453,7 +450,7 @@ impl Machine {
         let container = Container {
             root: self.path("image"),
             commands: Commands::new(variables, fs::File::create(self.path("log")).unwrap()),
-            kernel: self,
+            kernel: &StepKernel(self.directory.path()),
         };
         let options = UpgradeOptions {
             stage,
@@ -473,7 +470,10 @@ impl Machine {
     }
 }
 
-impl Kernel for Machine {
+/// The [`Machine`] in this directory as a step sees it.
+struct StepKernel<'a>(&'a Path);
+
+impl Kernel for StepKernel<'_> {
     fn file_system_size(&self, _: &Path) -> Option<FileSystemSize> {
         None
     }
@@ -489,8 +489,36 @@ impl Kernel for Machine {
     fn sync(&self, _: &Path) {}
 
     fn sleep(&self, _: Duration) {
-        self.write("waited", &(self.read("waited") + "\n"));
+        let waited = self.0.join("waited");
+        let earlier = fs::read_to_string(&waited).unwrap_or_default();
+        fs::write(waited, earlier + "\n").unwrap();
     }
+}
+
+/// The process of [`Machine::step`]. Alone, it does nothing.
+#[test]
+fn step_process() {
+    let (Ok(line), Ok(root)) = (env::var("STEP_COMMAND"), env::var("HOST_DIR")) else {
+        return;
+    };
+    let root = PathBuf::from(root);
+    let node_agent::Step::Configuration(args) = node_agent::Args::parse_from(line.split(' ')).step
+    else {
+        panic!("{line} is another step");
+    };
+    let variables = [
+        ("HOST_DIR".into(), root.clone().into()),
+        ("NODE_NAME".into(), "node-1".into()),
+    ];
+    let container = Container {
+        root: root.join("image"),
+        commands: Commands::new(variables, fs::File::create(root.join("log")).unwrap()),
+        kernel: &StepKernel(&root),
+    };
+    let result = node_agent::steps::configuration::run(&args, &container)
+        .map(drop)
+        .map_err(|failure| failure.result.to_string());
+    fs::write(root.join("result"), serde_json::to_vec(&result).unwrap()).unwrap();
 }
 
 /// A [`Machine`] as the watchdog sees it. Its system calls are fake commands too, so the power can
