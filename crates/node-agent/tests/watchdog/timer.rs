@@ -13,10 +13,12 @@ use serde_json::Value;
 const HOOK: &str = "oem/95_rollback_watchdog.yaml";
 const SYSRQ: &str = "proc/sysrq-trigger";
 const NOTES: &str = "oem/.rollback-watchdog/rollback-watchdog";
-/// A function, because a test may start it thousands of times. It advances the clock, logs the last
-/// sysrq key, and runs the test's event.
+/// A function, because a test may start it thousands of times. It lets the commands in the
+/// background finish, as real time would. Then it advances the clock, logs the last sysrq key, and
+/// runs the test's event.
 const SLEEP: &str = r#"now=0
 sleep() {
+    wait
     now=$((now + $1))
     echo "$now" > now
     [ "$now" -lt 20000 ] || exit
