@@ -26,9 +26,10 @@ sleep() {
     . ./event
 }
 "#;
-/// The other commands. This `reboot` only logs its time and its arguments, like one that hangs.
+/// The other commands. This `reboot` logs its time and its arguments. Like one that hangs, it never
+/// returns to its caller.
 const COMMANDS: &str = r#"mkdir() { /bin/mkdir "$@"; }
-reboot() { echo "$now $*" > rebooted; }
+reboot() { echo "$now $*" > rebooted; exit; }
 "#;
 
 fn image(loader: Loader) -> Change {
