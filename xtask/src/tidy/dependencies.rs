@@ -10,6 +10,8 @@ const FOUNDATION: [&str; 2] = ["api-types", "operator-runtime"];
 const WIRE_NAMES: &str = "api-types";
 /// The crate that only tests of controllers use. It depends on no crate of this workspace either.
 const FAKE_API_SERVER: &str = "fake-apiserver";
+/// The crate with the samples of stored data, which the tests of any crate may read.
+const SAMPLES: &str = "contracts";
 /// The model of a cluster. It knows only the API, and only its tests depend on controllers.
 const MODEL: &str = "cluster-model";
 /// The packages that consist of tests of several controllers. They belong to no layer.
@@ -37,7 +39,7 @@ pub(super) fn layers(workspace: &Workspace) -> Vec<Layer> {
                 .iter()
                 .filter(|dependency| dependency.path.is_some())
                 .filter(|dependency| {
-                    dependency.name != FAKE_API_SERVER
+                    ![FAKE_API_SERVER, SAMPLES].contains(&dependency.name.as_str())
                         || dependency.kind != DependencyKind::Development
                 })
                 .filter(|dependency| {
