@@ -9,7 +9,8 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | [`root`] | reads host files without following symlinks out of the host's root |
-//! | [`release`] | parses the release file of a root file system |
+//! | [`release`] | parses and changes the release file of a root file system |
+//! | [`cloud_config`] | reads a cloud config as Kairos does |
 //! | [`digest`] | records the image from which a system was installed |
 //! | [`version`] | compares versions |
 //! | [`boot`] | detects which image the host has booted |
@@ -20,6 +21,7 @@
 
 pub mod boot;
 pub mod boot_loader;
+pub mod cloud_config;
 pub mod commands;
 pub mod digest;
 pub mod output;
@@ -32,7 +34,18 @@ pub mod version;
 mod testing {
     use std::os::unix::fs::symlink;
 
+    use proptest::test_runner::{Config, RngSeed};
+
     use crate::root::HostRoot;
+
+    /// Makes a property test try the same inputs in each run.
+    pub(crate) fn seeded() -> Config {
+        Config {
+            rng_seed: RngSeed::Fixed(1),
+            failure_persistence: None,
+            ..Config::default()
+        }
+    }
 
     /// Returns a root with these files. Content that starts with `-> ` makes a symlink.
     pub(crate) fn root(files: &[(&str, &str)]) -> (tempfile::TempDir, HostRoot) {

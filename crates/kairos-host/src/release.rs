@@ -1,16 +1,21 @@
 //! Parses the release file of a Kairos system. The file consists of shell assignments, see
 //! os-release(5), and is read as data: nothing in it is executed or expanded.
 
+mod changes;
+
 use std::collections::BTreeMap;
 
 use crate::root::HostRoot;
 use crate::version::{KubernetesMinor, Version};
+pub use changes::Changes;
 
 /// The file that only Kairos has.
 pub const KAIROS_RELEASE: &str = "etc/kairos-release";
+/// The release file of every Linux system.
+pub const OS_RELEASE: &str = "etc/os-release";
 /// The release files in order of precedence. Before version 3, Kairos stored its keys in
 /// os-release.
-const FILES: [&str; 3] = [KAIROS_RELEASE, "etc/os-release", "usr/lib/os-release"];
+const FILES: [&str; 3] = [KAIROS_RELEASE, OS_RELEASE, "usr/lib/os-release"];
 const KEY_PREFIX: &str = "KAIROS_";
 
 /// The `KAIROS_` keys of a release file. Accessors return `None` for a value that is missing, empty
@@ -218,16 +223,20 @@ impl Release {
     }
 }
 
+/// Returns the text before and after the `=` of a line.
+fn split_assignment(line: &str) -> Option<(&str, &str)> {
+    let line = line.trim_start_matches('\u{feff}').trim();
+    match line.split_once([' ', '\t']) {
+        Some(("export", rest)) => rest.trim_start().split_once('='),
+        _ => line.split_once('='),
+    }
+}
+
 /// Returns the key that a line assigns, and the value if it is a literal: a single word in which a
 /// shell would neither expand nor execute anything.
 fn assignment(line: &str) -> Option<(&str, Option<String>)> {
-    let line = line.trim_start_matches('\u{feff}').trim();
-    let line = match line.split_once([' ', '\t']) {
-        Some(("export", rest)) => rest.trim_start(),
-        _ => line,
-    };
-    let (key, source) = line.split_once('=')?;
-    let words = shlex::split(line).unwrap_or_default();
+    let (key, source) = split_assignment(line)?;
+    let words = shlex::split(&format!("{key}={source}")).unwrap_or_default();
     let value = match words.as_slice() {
         [word] => word.split_once('=').map(|(_, value)| value.to_owned()),
         _ => None,

@@ -47,11 +47,24 @@ impl Version<'_> {
 
     /// Returns `true` if kairos-agent can compare this version. It needs one to three numbers.
     pub fn is_comparable(self) -> bool {
-        let version = self.0.strip_prefix('v').unwrap_or(self.0);
-        let numbers = version.split(['-', '+']).next().unwrap_or_default();
-        numbers
+        self.numbers()
             .splitn(3, '.')
             .all(|number| number.parse::<u64>().is_ok())
+    }
+
+    /// Returns `true` if kairos-init accepts this version: a semantic one with up to 3 numbers.
+    pub fn is_well_formed(self) -> bool {
+        let numbers = self.numbers();
+        let zeros = ".0".repeat(2_usize.saturating_sub(numbers.matches('.').count()));
+        // Unlike semver, kairos-init allows a leading zero in a pre-release, as in `-2026.07`.
+        let (_, suffix) = self.0.split_once(numbers).unwrap_or_default();
+        let suffix = suffix.replace(".0", ".1").replace("-0", "-1");
+        semver::Version::parse(&format!("{numbers}{zeros}{suffix}")).is_ok()
+    }
+
+    fn numbers(&self) -> &str {
+        let version = self.0.strip_prefix('v').unwrap_or(self.0);
+        version.split(['-', '+']).next().unwrap_or_default()
     }
 
     /// Returns the tag, and the number of commits after it.
@@ -180,6 +193,35 @@ mod tests {
                 minor.map(KubernetesMinor),
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn version_syntax_matches_kairos_init() {
+        for text in [
+            "v3.6.0",
+            "3.6",
+            "3",
+            "v3.6.0+k3s1",
+            "v3.6.0-rc.1",
+            "1.0.0-2026.07",
+            "v3.6.0-beta1+k3sv1.33.1-k3s1",
+        ] {
+            assert!(Version(text).is_well_formed(), "{text}");
+        }
+        for text in [
+            "",
+            "latest",
+            "v",
+            "v3.x",
+            "3.6.0.1",
+            "v3.06.0",
+            "3..0",
+            "v3.6.0-",
+            "v3.6.0 -x",
+            "v3.6.0\n",
+        ] {
+            assert!(!Version(text).is_well_formed(), "{text}");
         }
     }
 }
