@@ -11,6 +11,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use strum::{AsRefStr, Display, EnumIter, EnumString};
 
+use crate::lenient::readable_fields;
+
 pub use result::{StepResult, code_of};
 
 /// Path of the node agent in its own image.
@@ -42,7 +44,7 @@ pub const OTHER_BOOT: u8 = 75;
 const VERIFY_MARGIN_SECONDS: u32 = 120;
 
 /// The result of the step `reboot`, if the host has not rebooted as requested.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter, EnumString)]
 pub enum RebootCode {
     /// The host rejected the reboot request.
     #[strum(serialize = "RebootRequestFailed")]
@@ -61,10 +63,11 @@ pub enum RebootCode {
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum NodeRole {
-    /// The node runs an API server or a member of the datastore.
-    ControlPlane,
-    /// Any other node.
+    /// A node that is not part of the control plane.
     Worker,
+    /// The node runs an API server or a member of the datastore.
+    #[serde(other)]
+    ControlPlane,
 }
 
 /// A step of an upgrade or a rollback. Each is a subcommand of the node agent.
@@ -98,6 +101,10 @@ pub struct UpgradeOptions {
     /// except on new nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_reverted: bool,
+    /// An automatic update has chosen the image, which must not bring a new minor version of
+    /// Kubernetes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_kubernetes_minor: bool,
     /// Make kairos-agent write detailed logs.
     pub debug: bool,
     /// Arm the rollback watchdog with this timeout. `None` arms no watchdog.
@@ -188,11 +195,22 @@ impl UpgradeOptions {
         command
     }
 
+    /// Returns the arguments of the node agent that cancel this upgrade before its reboot.
+    pub fn cancel_arguments(&self) -> Vec<String> {
+        let request = self.request_id.iter();
+        ["cancel".to_owned()]
+            .into_iter()
+            .chain(request.map(|request| format!("--installed-for={request}")))
+            .collect()
+    }
+
     /// Returns the options in a [command](Self::command), or `None` for any other command.
+    /// Options that only a newer node agent knows do not hide the others.
     pub fn from_command(command: &[String]) -> Option<Self> {
-        command
+        let json = command
             .iter()
-            .find_map(|argument| argument.strip_prefix("--options=")?.parse().ok())
+            .find_map(|argument| argument.strip_prefix("--options="))?;
+        readable_fields(&json.parse().ok()?, serde_json::json!(Self::default()))
     }
 
     /// Returns the seconds for which the watchdog waits for the verification, or `None` if these
@@ -318,6 +336,9 @@ pub enum OverridableCheck {
     OtherDistribution,
     /// The image has an older minor version of Kubernetes than the control-plane node.
     KubernetesDowngrade,
+    /// An automatic update has chosen an image with a newer minor version of Kubernetes than the
+    /// node and the control plane have.
+    KubernetesUpgrade,
     /// The minor version of Kubernetes in the image is too far from those in the cluster.
     KubernetesSkew,
     /// The disk is so full that the kubelet would delete the images of drained Pods. No registry
@@ -341,10 +362,12 @@ pub enum OverridableCheck {
     /// After the reboot, the controller manager, the scheduler or etcd no longer listens on the
     /// control-plane node.
     MissingComponent,
+    /// After the reboot, the node has a new taint that keeps Pods away, or lacks a device.
+    NewTaintOrLostDevice,
 }
 
 /// Why an upgrade was applied without the rollback watchdog.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter, EnumString)]
 pub enum WatchdogBlocker {
     /// A control-plane node gets another minor version of Kubernetes.
     KubernetesChange,
@@ -364,6 +387,8 @@ pub enum WatchdogBlocker {
     NodeUnreadable,
     /// The cloud config that starts the watchdog cannot be written.
     OemReadOnly,
+    /// The node uses Trusted Boot, for which the node agent of format 1 has no watchdog.
+    TrustedBoot,
 }
 
 impl WatchdogBlocker {
@@ -385,6 +410,7 @@ impl WatchdogBlocker {
                 "the certificate of its kubelet does not show whether it is Ready"
             }
             Self::OemReadOnly => "its /oem directory is not writable",
+            Self::TrustedBoot => "with Trusted Boot, it falls back only if the image does not boot",
         }
     }
 }

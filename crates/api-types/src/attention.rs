@@ -31,6 +31,7 @@ impl Reason {
             | Self::NodeOpControllerMissing
             | Self::NodeFailed
             | Self::Stopped
+            | Self::ClusterDegraded
             | Self::NodeOpDeleted
             | Self::RecoveryFailed
             | Self::RolledBack
@@ -58,6 +59,7 @@ impl Reason {
             | Self::ControlPlaneBusy
             | Self::OtherUpgrade
             | Self::BeforeFirstNode
+            | Self::AwaitingWorkloads
             | Self::Replaced
             | Self::UpgradingRecovery
             | Self::RollingBack => Attention::NotNeeded,
@@ -104,9 +106,11 @@ impl NodeReason {
             | Self::PodStarting
             | Self::Draining
             | Self::PodsKept
+            | Self::VolumeLost
             | Self::BudgetBusy
             | Self::AwaitingReplicas
             | Self::WorkloadsNotReady
+            | Self::NewTaintOrLostDevice
             | Self::OtherNodesNotReady
             | Self::Retrying
             | Self::Paused

@@ -24,7 +24,7 @@ impl NodeCount {
     }
 
     /// Returns how many nodes may be in progress at once if `matching` nodes are selected. A
-    /// percentage yields at least 1, and an invalid string stored under an older schema yields 1.
+    /// percentage yields at least 1, and so does a negative number, which the Go operator accepts.
     pub fn limit(&self, matching: usize) -> usize {
         match self.0 {
             IntOrString::Int(0) => matching,
@@ -32,13 +32,13 @@ impl NodeCount {
         }
     }
 
-    /// Returns the number of nodes. A percentage of `total` is rounded down. A string that the
-    /// schema rejects yields 0.
+    /// Returns the number of nodes. A percentage of `total` is rounded down.
     pub fn rounded_down(&self, total: usize) -> usize {
         match &self.0 {
             IntOrString::Int(count) => usize::try_from(*count).unwrap_or_default(),
             IntOrString::String(text) => {
-                parse_percent(text).map_or(0, |percent| total.saturating_mul(percent) / 100)
+                let percent = text.trim_end_matches('%').parse().unwrap_or_default();
+                total.saturating_mul(percent) / 100
             }
         }
     }
@@ -60,18 +60,6 @@ pub(crate) fn schema(_: &mut SchemaGenerator) -> Schema {
             ),
         }],
     })
-}
-
-/// Parses "1%" to "100%" without sign, leading zeros or spaces, like the pattern of the schema.
-fn parse_percent(text: &str) -> Option<usize> {
-    let digits = text.strip_suffix('%')?;
-    if digits.starts_with('0') || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    digits
-        .parse()
-        .ok()
-        .filter(|percent| (1..=100).contains(percent))
 }
 
 #[cfg(test)]
@@ -104,20 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_value_means_one_node() {
-        for text in [
-            "0%",
-            "101%",
-            "25",
-            "",
-            "%",
-            "+5%",
-            "05%",
-            "5 %",
-            "99999999999999999999%",
-        ] {
-            assert_eq!(limit(text, 10), 1, "{text:?}");
-        }
+    fn negative_number_means_one_node() {
         assert_eq!(Concurrency::nodes(-1).limit(10), 1);
     }
 

@@ -35,10 +35,19 @@ pub enum OperationResult {
     Completed,
     /// The operation failed.
     Failed,
+    /// The annotation or its result cannot be read.
+    #[serde(other)]
+    Unknown,
 }
 
+/// The message of a restored operation whose result is [`OperationResult::Unknown`].
+pub const UNKNOWN_RESULT: &str = "The annotation operator.kairos.io/finished cannot be read, so \
+    the operation may have finished before it was restored. To run it anyway, create it again \
+    without that annotation.";
+
 impl Finished {
-    /// Parses the annotation. Returns `None` unless it is about this object and this request.
+    /// Parses the annotation. Returns `None` if it is about another object or request. One that
+    /// cannot be read may be about this one.
     ///
     /// The author of the object may have written the annotation, so its times are clamped to the
     /// range from 1970 to `now`. Otherwise, an upgrade with a time in the future would take
@@ -49,7 +58,13 @@ impl Finished {
         now: Timestamp,
     ) -> Option<Self> {
         let value = operation.annotations().get(ANNOTATION_FINISHED)?;
-        let mut record: Self = serde_json::from_str(value).ok()?;
+        let mut record = serde_json::from_str(value).unwrap_or_else(|_| Self {
+            name: operation.name_any(),
+            request: request.to_owned(),
+            result: OperationResult::Unknown,
+            time: None,
+            requested_at: None,
+        });
         for Time(time) in record.time.iter_mut().chain(&mut record.requested_at) {
             *time = now.min(*time).max(Timestamp::UNIX_EPOCH);
         }

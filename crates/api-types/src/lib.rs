@@ -8,17 +8,25 @@
 //! | [`nodeopupgrade`] | [`NodeOpUpgrade`], which upgrades nodes through a NodeOp |
 //! | [`osartifact`] | [`OSArtifact`], which builds bootable images |
 //! | [`rollout`] | the fields that control when nodes start, shared by NodeOps and upgrades |
+//! | [`baseline`] | what worked before the reboots, and is compared afterwards |
 //! | [`rollback`] | the NodeOp that makes nodes boot their previous image |
+//! | [`advice`] | what to do about a failed node, which depends on the [`Purpose`] of its NodeOp |
 //! | [`conditions`], [`names`] | condition types and reasons; labels, annotations and finalizers |
 //! | [`monitoring`] | what the metrics of NodeOps and upgrades say about a status |
 //! | [`agent`] | the arguments and result codes of the node agent |
 //! | [`finished`], [`next_boot`] | annotations that outlive a status |
 //! | [`NodeExt`], [`PodExt`] | the questions that all programs ask about a Node or a Pod |
 //! | [`crds`] | the CRDs, with their defaults and CEL validation rules |
+//! | [`text`] | turns the bytes of a user's file into text |
 //!
 //! The CRDs and `docs/reference` are generated from these types by `cargo xtask generate`, so the
 //! doc comment of a field is also what `kubectl explain` shows. Manifests written for the Go
 //! operator must remain valid: its fields keep their names and meaning, and new ones are optional.
+//!
+//! The plugin may be older than the controllers, and so may a controller after a return to an older
+//! version. Each enum of a status therefore reads an unknown value as its last variant, the one
+//! with `#[serde(other)]`. That is `Unknown`, or else the variant with which a reader is most
+//! careful.
 
 #![allow(
     clippy::doc_markdown,
@@ -32,14 +40,17 @@
     reason = "KubeSchema copies each struct, with its pub, into a function of its own"
 )]
 
+pub mod advice;
 pub mod agent;
 pub mod attention;
+pub mod baseline;
 mod concurrency;
 pub mod conditions;
 pub mod crds;
 pub mod detection;
 pub mod finished;
 mod image_reference;
+mod lenient;
 pub mod monitoring;
 pub mod names;
 pub mod next_boot;
@@ -55,6 +66,7 @@ mod resources;
 pub mod rollback;
 pub mod rollout;
 mod schema;
+pub mod text;
 
 pub use concurrency::NodeCount;
 pub use image_reference::ImageReference;

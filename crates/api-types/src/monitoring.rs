@@ -57,9 +57,11 @@ impl RolloutState {
         match entry.phase {
             NodePhase::Failed => Self::Failed,
             NodePhase::Completed => Self::Completed,
-            _ if entry.reason.is_some_and(NodeReason::needs_attention) => Self::Blocked,
+            _ if entry.needs_attention() => Self::Blocked,
             _ if entry.step == Some(NodeStep::Waiting) => Self::Waiting,
-            NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => Self::Running,
+            NodePhase::Pending | NodePhase::Preflight | NodePhase::Running | NodePhase::Unknown => {
+                Self::Running
+            }
         }
     }
 }

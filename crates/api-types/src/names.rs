@@ -106,6 +106,13 @@ pub const ANNOTATION_AUTO_UPDATE: &str = "operator.kairos.io/auto-update";
 /// retries.
 pub const ANNOTATION_RETRY_OF: &str = "operator.kairos.io/retry-of";
 
+/// Annotation on a NodeOp that reboots, with [`VALUE_UPGRADE`]: an unset `deleteEmptyDirData` means
+/// what it means in an upgrade. Without the annotation, it means `false`, as in the Go operator.
+pub const ANNOTATION_DRAIN_DEFAULTS: &str = "operator.kairos.io/drain-defaults";
+
+/// The value of [`ANNOTATION_DRAIN_DEFAULTS`].
+pub const VALUE_UPGRADE: &str = "upgrade";
+
 /// Annotation on a NodeOp, with [`VALUE_TRUE`]: a new NodeOp of the same name will take its place.
 /// It starts no further node, permits no reboot, finishes as soon as it can, and leaves its cordons
 /// for the new NodeOp.
@@ -123,6 +130,15 @@ pub const ANNOTATION_NEXT_BOOT: &str = "operator.kairos.io/next-boot";
 /// after its command had started. The next upgrade verifies the node even if the node already runs
 /// the requested image.
 pub const ANNOTATION_UNVERIFIED: &str = "operator.kairos.io/unverified";
+
+/// Annotation on a Node: the NodeOps that reboot, and have failed or were stopped on this node
+/// after their command had started. The next NodeOp of such a name verifies the node even if its
+/// preflight skips it. The value is internal.
+pub const ANNOTATION_UNVERIFIED_COMMANDS: &str = "operator.kairos.io/unverified-commands";
+
+/// Annotation on a Node: an upgrade has completed there, and still fails if the node falls back.
+/// The value is internal.
+pub const ANNOTATION_VERIFIED: &str = "operator.kairos.io/verified";
 
 /// Annotation on a Node that identifies the system that the node was running when its upgrade
 /// failed. The node needs repair while it runs that system.

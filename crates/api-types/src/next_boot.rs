@@ -36,18 +36,26 @@ pub enum Installation {
     Interrupted,
     /// The node has tried the image, and has fallen back. Its boot loader may try the image again.
     FellBack,
+    /// The annotation cannot be read, so the node may boot any image.
+    #[serde(other)]
+    Unknown,
 }
 
 impl NextBoot {
     /// Parses the annotation of a Node. Returns `None` if the node has rebooted since it was set,
-    /// or if the value is invalid or unsafe to print.
+    /// or if the value is unsafe to print.
     pub fn from_node(node: &Node) -> Option<Self> {
         let value = node.annotations().get(ANNOTATION_NEXT_BOOT)?;
         if value.len() > MAX_BYTES {
             return None;
         }
-        let next_boot: Self = serde_json::from_str(value).ok()?;
         let current = &node.info()?.boot_id;
+        let next_boot = serde_json::from_str(value).unwrap_or_else(|_| Self {
+            image: "an unknown image".to_owned(),
+            boot_id: current.clone(),
+            upgrade: "unknown".to_owned(),
+            installation: Installation::Unknown,
+        });
         let is_printable = !next_boot.to_string().contains(char::is_control);
         (next_boot.boot_id == *current && is_printable).then_some(next_boot)
     }
@@ -65,6 +73,14 @@ impl fmt::Display for NextBoot {
         let verb = match self.installation {
             Installation::Finished => "boots",
             Installation::Interrupted => "may boot",
+            Installation::Unknown => {
+                return write!(
+                    formatter,
+                    "may boot an image that has failed, because its annotation \
+                     {ANNOTATION_NEXT_BOOT} cannot be read. Upgrade it, or check what it boots \
+                     next and remove the annotation"
+                );
+            }
             Installation::FellBack => {
                 return write!(
                     formatter,
@@ -103,6 +119,13 @@ mod tests {
         node.annotations_mut()
             .insert(ANNOTATION_NEXT_BOOT.to_owned(), annotation);
         node
+    }
+
+    #[test]
+    fn unreadable_annotation_still_warns() {
+        let found = NextBoot::from_node(&node("{".to_owned(), "boot-1")).unwrap();
+        assert_eq!(found.installation, Installation::Unknown);
+        assert!(found.to_string().contains("remove the annotation"));
     }
 
     #[test]

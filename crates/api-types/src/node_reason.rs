@@ -64,6 +64,8 @@ pub enum NodeReason {
     /// Wait or result: the drain does not start, because Kubernetes has not replaced the Pods that
     /// an earlier drain has evicted.
     ReplicasMissing,
+    /// Wait or result: since its upgrade, the node has a new taint, or lacks a device.
+    NewTaintOrLostDevice,
 
     /// Wait: the preflight command is running.
     Checking,
@@ -76,6 +78,8 @@ pub enum NodeReason {
     DrainBlocked,
     /// Warning: these Pods stay on the node, and restart in place when it reboots.
     PodsKept,
+    /// Warning: Kubernetes has ended Pods that were to restart in place with their volumes.
+    VolumeLost,
     /// Wait: another node is in progress whose Pods share a PodDisruptionBudget with Pods of this
     /// one, and cannot move.
     BudgetBusy,

@@ -12,14 +12,15 @@ use crate::rollout::{FAILURE_MESSAGE, FAILURE_RULE, Rollout};
 use crate::schema::edit::once_started;
 
 mod advanced;
-pub mod advice;
 mod cause;
 mod check;
 mod drain;
+mod evidence;
 mod failed_node;
 mod fallback;
 mod image;
 mod inputs;
+mod migration;
 mod readable_parts;
 mod status;
 
@@ -30,14 +31,15 @@ pub(crate) use cause::common_wait;
 pub use cause::{held_up_nodes, main_failure};
 pub use check::{PreflightCommand, VerifyCommand};
 pub use drain::DrainOptions;
+pub use evidence::{ImageEvidence, ImageVerdict, MAX_ROLLBACKS_ON_SUSPICION};
 pub use failed_node::{FailedNode, FailedState, NextStep, should_retry};
 pub use fallback::{FallbackPhase, NodeFallback};
 pub use image::{ImageSource, PendingLookup, ResolvedImage};
 pub use inputs::{InputMount, InputVolume, Inputs};
 pub use status::{
-    CordonOwner, ExpectedWatchdog, InternalStatus, NodeCounts, NodeOpStatus, NodePhase, NodeState,
-    NodeStatus, NodeStep, NodeWarning, OperationScope, PendingFailure, Phase, PreflightBasis,
-    RebootStatus, Recheck, ReplacementPhase, ReplacementWait, Soak, Stall, Timers,
+    CordonOwner, ExpectedWatchdog, InternalStatus, KeptVolume, NodeCounts, NodeOpStatus, NodePhase,
+    NodeState, NodeStatus, NodeStep, NodeWarning, OperationScope, PendingFailure, Phase,
+    PreflightBasis, RebootStatus, Recheck, ReplacementPhase, ReplacementWait, Soak, Stall, Timers,
     UnconfirmedChange, WorkloadPhase, WorkloadWait,
 };
 

@@ -12,12 +12,14 @@ use crate::nodeop::default_reboot_timeout_seconds;
 use crate::resources::PodResources;
 use crate::rollout::{FAILURE_MESSAGE, FAILURE_RULE, Rollout};
 
+mod auto_update;
 mod drain;
 mod follow_up;
 mod status;
 mod version;
 
 pub use crate::concurrency::Concurrency;
+pub use auto_update::keeps_kubernetes_minor;
 pub use drain::UpgradeDrainOptions;
 pub use follow_up::FollowUpStatus;
 pub use status::{
@@ -114,7 +116,7 @@ pub use version::target_version;
 )]
 #[x_kube(validation = Rule::new(FAILURE_RULE).message(FAILURE_MESSAGE))]
 #[x_kube(validation = Rule::new(
-    "!self.rollbackOnFailure || \
+    "!has(self.rollbackOnFailure) || !self.rollbackOnFailure || \
      !has(self.maxFailures) && (!has(self.stopOnFailure) || self.stopOnFailure)"
 ).message(
     "rollbackOnFailure needs an upgrade that stops at its first failure; remove maxFailures and \
@@ -161,11 +163,11 @@ pub struct NodeOpUpgradeSpec {
     pub stop_on_failure: Option<bool>,
 
     /// If the upgrade fails, roll the failed nodes back to their previous image, with a drain and a
-    /// reboot. Nodes that have succeeded keep the new image, and the upgrade stays Failed. The
-    /// rollback ignores maintenanceWindows and healthChecks, but obeys paused and
-    /// PodDisruptionBudgets. Cannot be combined with stopOnFailure: false or maxFailures.
-    #[serde(default)]
-    pub rollback_on_failure: bool,
+    /// reboot. Completed nodes follow if that shows that the image breaks a workload. The upgrade
+    /// stays Failed. If not set, this is true for an upgrade that stops at its first failure. true
+    /// also rolls back an upgrade that has already failed, and cannot be combined with
+    /// stopOnFailure: false or maxFailures. false also stops a rollback in progress.
+    pub rollback_on_failure: Option<bool>,
 
     /// Upgrade the active system, which the node normally boots, and reboot into it.
     #[serde(default = "default_true")]
@@ -270,6 +272,16 @@ impl NodeOpUpgradeSpec {
             (true, true) => UpgradeStage::ActiveBeforeRecovery,
             (false, true) => UpgradeStage::Recovery,
         }
+    }
+
+    /// Returns `rollbackOnFailure`, or its default. The CRD cannot have that default, because it
+    /// depends on two other fields.
+    pub fn rolls_back_on_failure(&self) -> bool {
+        let stops_at_first_failure = match &self.rollout.max_failures {
+            Some(max) => max.rounded_down(usize::MAX) == 0,
+            None => self.stop_on_failure != Some(false),
+        };
+        self.rollback_on_failure.unwrap_or(stops_at_first_failure)
     }
 
     /// Returns `rebootTimeoutSeconds`, or its default. Without an answer from the API server, a

@@ -43,6 +43,8 @@ pub enum Reason {
     WindowClosed,
     /// A health check fails or cannot be evaluated.
     HealthCheck,
+    /// A workload somewhere in the cluster has fewer Ready Pods than before the reboots.
+    AwaitingWorkloads,
     /// The Job of `spec.beforeFirstNode` has no result yet.
     BeforeFirstNode,
     /// The Job of `spec.beforeFirstNode` failed or cannot be created, so no node was started.
@@ -73,6 +75,9 @@ pub enum Reason {
     NodeFailed,
     /// A node failed, and `spec.stopOnFailure` or `spec.maxFailures` kept the others from starting.
     Stopped,
+    /// After the reboots, a workload or a health check has not recovered within
+    /// `spec.workloadTimeoutSeconds`. No node has failed for that.
+    ClusterDegraded,
     /// An edit of the NodeOpUpgrade replaces the operation by a new one.
     Replaced,
 

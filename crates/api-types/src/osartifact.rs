@@ -213,7 +213,7 @@ pub struct OSArtifactSpec {
     pub cloud_image: bool,
 
     /// Size of the disk images: a whole number of MiB, or a number with a unit such as "10Gi". If
-    /// not set: as small as possible. Flat form of artifacts.diskSize.
+    /// not set: status.minDiskSize. Flat form of artifacts.diskSize.
     #[serde(default)]
     #[schemars(schema_with = "schema::disk_size")]
     pub disk_size: Option<String>,
@@ -247,7 +247,8 @@ pub struct OSArtifactSpec {
     /// "cloud-config.yaml". Flat form of artifacts.cloudConfigRef.
     pub cloud_config_ref: Option<SecretKeySelector>,
 
-    /// A grub.cfg that replaces the ISO's default. Flat form of artifacts.grubConfig.
+    /// Settings for the boot menu of the ISO, or a complete grub.cfg. Flat form of
+    /// artifacts.grubConfig.
     pub grub_config: Option<String>,
 
     /// Changes to /etc/os-release: lines of KEY=value, or one word, which becomes the IMAGE_ID.

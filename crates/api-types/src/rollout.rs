@@ -7,6 +7,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
 
+use crate::baseline::Baseline;
 use crate::concurrency::NodeCount;
 
 /// Longer than any duration that the schema accepts. It prevents overflows in time arithmetic.
@@ -51,14 +52,14 @@ pub struct Rollout {
     /// Timeout in seconds for each wait for workloads. A drain waits before it evicts the last
     /// Ready Pod of a workload with several replicas, a drained node waits for the replacements of
     /// its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do
-    /// not start on a rebooted node, that node fails. If not set, it is 600. 0 turns these waits
-    /// off.
+    /// not start on a rebooted node, that node fails. If any other workload stays down after the
+    /// reboots, the operation stops. If not set, it is 600. 0 turns these waits off.
     #[schemars(range(min = 0))]
     pub workload_timeout_seconds: Option<i32>,
 
     /// Conditions that objects in the cluster must meet. While any of them fails, no more nodes
     /// start, except those on which an earlier operation has failed. Nodes in progress run to
-    /// completion.
+    /// completion. After the last reboot, the checks must pass within workloadTimeoutSeconds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub health_checks: Vec<HealthCheck>,
@@ -223,6 +224,21 @@ pub struct RolloutStatus {
     /// names exceed 128 KiB.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_started: Vec<String>,
+
+    /// Unstable. What was Ready in the cluster before the reboots. Only set in a NodeOp.
+    pub baseline: Option<Baseline>,
+
+    /// True if the cluster has too many Pod templates to compare them all.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_unwatched_workloads: bool,
+
+    /// What has stopped the operation with the reason ClusterDegraded.
+    pub degradation: Option<String>,
+
+    /// Up to 20 workloads that have stopped this operation or an earlier attempt of its upgrade,
+    /// and have not been seen Ready since.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub workloads_down: Vec<String>,
 }
 
 impl RolloutStatus {
@@ -243,12 +259,13 @@ impl RolloutStatus {
 pub enum PostRolloutJobState {
     /// A node has started, so the Job runs when the rollout ends.
     Pending,
-    /// The Job has no result yet.
-    Running,
     /// The Job succeeded.
     Succeeded,
     /// The Job failed, was deleted or could not be created. An Event says why.
     Failed,
+    /// The Job has no result yet.
+    #[serde(other)]
+    Running,
 }
 
 /// The state of the pre-rollout Job.
@@ -256,12 +273,13 @@ pub enum PostRolloutJobState {
 pub enum PreRolloutJobState {
     /// The Job is still to be created, although an earlier NodeOp of the upgrade has started nodes.
     Pending,
-    /// The Job has no result yet.
-    Running,
     /// The Job succeeded, so nodes may start.
     Succeeded,
     /// The Job failed or was deleted.
     Failed,
+    /// The Job has no result yet.
+    #[serde(other)]
+    Running,
 }
 
 impl PreRolloutJobState {
@@ -352,7 +370,6 @@ mod tests {
             ("\"5%\"", 97, 4),
             ("\"5%\"", 10, 0),
             ("\"100%\"", 7, 7),
-            ("\"many\"", 97, 0),
             ("-1", 97, 0),
         ] {
             assert_eq!(count(text).rounded_down(total), down, "{text} of {total}");

@@ -2,6 +2,7 @@
 //! secrets and changes nothing.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,7 +108,16 @@ pub(crate) async fn serve(
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(ready))
         .route("/metrics", get(measured));
+    match serve_router(listener, router, CONNECTION_TIMEOUT).await {}
+}
 
+/// Serves clients that cannot be trusted, until dropped. Each connection serves one request within
+/// `deadline`.
+pub async fn serve_router(
+    listener: tokio::net::TcpListener,
+    router: Router,
+    deadline: Duration,
+) -> Infallible {
     let mut connections: VecDeque<AbortHandle> = VecDeque::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {
@@ -122,20 +132,21 @@ pub(crate) async fn serve(
         {
             oldest.abort();
         }
-        connections.push_back(tokio::spawn(respond(stream, router.clone())).abort_handle());
+        let response = respond(stream, router.clone(), deadline);
+        connections.push_back(tokio::spawn(response).abort_handle());
         // Lets the new connection be served before a flood of others displaces it.
         yield_now().await;
     }
 }
 
 /// Serves one request and closes the connection.
-async fn respond(stream: TcpStream, router: Router) {
+async fn respond(stream: TcpStream, router: Router, deadline: Duration) {
     let connection = http1::Builder::new()
         .keep_alive(false)
         .max_buf_size(MAX_HEADER_BYTES)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
     // Errors are not logged, because any client could flood the log with them.
-    drop(timeout(CONNECTION_TIMEOUT, connection).await);
+    drop(timeout(deadline, connection).await);
 }
 
 #[cfg(test)]

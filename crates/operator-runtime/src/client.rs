@@ -2,7 +2,8 @@
 //! request up to 15 times, so an eviction that a PDB denies would block for minutes.
 
 use anyhow::anyhow;
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::client::AuthError;
+use kube::config::Kubeconfig;
 use kube::core::Status;
 use kube::{Client, Config};
 use std::env;
@@ -38,8 +39,7 @@ impl Clients {
     ///
     /// Fails if there is no usable kubeconfig or service account, or like [`Self::from_config`].
     pub async fn new(kubeconfig: Option<&Path>) -> anyhow::Result<Self> {
-        let options = KubeConfigOptions::default();
-        let mut config = configuration(kubeconfig, &options).await.map_err(|error| {
+        let mut config = configuration(kubeconfig).await.map_err(|error| {
             anyhow!(
                 "failed to find the API server: {error}; set --kubeconfig or KUBECONFIG, or run \
                  in a Pod with a service account"
@@ -73,25 +73,9 @@ impl Clients {
 
 /// Returns the configuration from this kubeconfig file, else from the files and accounts that
 /// kubectl would use.
-///
-/// # Errors
-///
-/// Fails if the kubeconfig cannot be read or lacks the chosen context, or if neither a kubeconfig
-/// nor a service account exists.
-pub async fn configuration(
-    path: Option<&Path>,
-    options: &KubeConfigOptions,
-) -> anyhow::Result<Config> {
-    let is_chosen = [&options.context, &options.cluster, &options.user]
-        .iter()
-        .any(|option| option.is_some());
+async fn configuration(path: Option<&Path>) -> anyhow::Result<Config> {
     Ok(match path {
-        Some(path) => {
-            let file = Kubeconfig::read_from(path)?;
-            Config::from_custom_kubeconfig(file, options).await?
-        }
-        None if is_chosen => Config::from_kubeconfig(options).await?,
-        // Like kubectl, use the service account in a Pod without a kubeconfig.
+        Some(path) => Config::try_from(Kubeconfig::read_from(path)?)?,
         None => Config::infer().await?,
     })
 }
@@ -270,6 +254,23 @@ pub async fn deadline<T>(
 /// Returns an API error as a short text: message and code of the answer, or the causes of a failed
 /// connection.
 pub fn describe(error: &kube::Error) -> String {
+    // The text of these errors quotes what the plugin has printed, which may be a token.
+    match successors(error.source(), |error| (*error).source())
+        .find_map(|cause| cause.downcast_ref::<AuthError>())
+    {
+        Some(AuthError::AuthExecRun { cmd, out }) => {
+            let stderr = crate::names::truncate(String::from_utf8_lossy(&out.stderr).trim(), 512);
+            let text = format!(
+                "the credential plugin {cmd} failed ({}) {stderr}",
+                out.status
+            );
+            return text.trim_end().to_owned();
+        }
+        Some(AuthError::AuthExecParse(_)) => {
+            return "the credential plugin has printed no valid ExecCredential".to_owned();
+        }
+        _ => {}
+    }
     let text = match error {
         kube::Error::Api(status) => {
             format!("{} ({} {})", status.message, status.code, status.reason)

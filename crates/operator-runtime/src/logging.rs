@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use serde_json::{Map, Value};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::EnvFilter;
-use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::filter::{LevelFilter, filter_fn};
 use tracing_subscriber::fmt::format::{self, JsonFields, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormattedFields};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -31,10 +31,7 @@ pub enum LogFormat {
 /// Writes the logs of this process to stderr in the given format. The level is a word such as
 /// `info`, or directives such as `info,kube=debug`.
 pub(crate) fn init(format: LogFormat, level: &str) -> anyhow::Result<()> {
-    // An empty filter would drop everything but errors.
-    let directives = Some(level.trim()).filter(|level| !level.is_empty());
-    let filter = directives.and_then(|level| EnvFilter::builder().parse(level).ok());
-    let filter = filter.with_context(|| {
+    let filter = filter(level).with_context(|| {
         format!(
             "failed to read the log level {level:?}; write error, warn, info, debug or trace, or \
          \"info,module=debug\""
@@ -55,6 +52,27 @@ pub(crate) fn init(format: LogFormat, level: &str) -> anyhow::Result<()> {
         }
     }
     .context("failed to set up logging")
+}
+
+/// Returns `None` for an invalid level. The library takes any unknown word for the name of a
+/// module, and then logs nothing else.
+fn filter(level: &str) -> Option<EnvFilter> {
+    // A list of modules must not silence the others.
+    let mut directives = vec!["info".to_owned()];
+    for directive in level.trim().trim_end_matches(',').split(',') {
+        let (module, level) = directive.rsplit_once('=').unwrap_or(("", directive));
+        let level: LevelFilter = match level.trim() {
+            "" => return None,
+            // The spelling of syslog, Python and logrus.
+            level if level.eq_ignore_ascii_case("warning") => LevelFilter::WARN,
+            level => level.parse().ok()?,
+        };
+        match module.trim() {
+            "" => directives[0] = level.to_string(),
+            module => directives.push(format!("{module}={level}")),
+        }
+    }
+    EnvFilter::builder().parse(directives.join(",")).ok()
 }
 
 /// Writes an event and the fields of its spans as one JSON object without nesting. If a key occurs
@@ -96,6 +114,22 @@ mod tests {
     use std::io::{Read as _, Seek as _};
 
     use super::*;
+
+    #[test]
+    fn no_spelling_of_level_silences_log() {
+        for (level, expected) in [
+            ("warning", Some("warn")),
+            ("WARN\n", Some("warn")),
+            ("kube=debug", Some("kube=debug,info")),
+            ("error, kube = Warning,", Some("kube=warn,error")),
+            ("verbose", None),
+            ("info,kube=loud", None),
+            ("", None),
+        ] {
+            let found = filter(level).map(|filter| filter.to_string());
+            assert_eq!(found.as_deref(), expected, "{level}");
+        }
+    }
 
     #[test]
     fn json_line_is_flat_without_duplicate_keys() {

@@ -1,6 +1,9 @@
 //! Derives names from other names: short hashes, and truncated strings that remain distinct. Pure
 //! functions.
 
+use std::net::Ipv6Addr;
+
+use oci_spec::distribution::Reference;
 use sha2::{Digest, Sha256};
 
 /// 40 bits, enough to distinguish the objects of one namespace.
@@ -44,16 +47,61 @@ pub fn truncate(text: &str, max: usize) -> String {
 
 /// Returns `true` if the text is safe to use as an object name in the path of a request. Check
 /// every name that other clients can write, such as one in an annotation, a status or a Lease,
-/// because `/` or `?` in it would change the request.
+/// because `/` or `?` in it would change the request. In an advised command, a leading `-` would
+/// make it a flag.
 pub fn is_object_name(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
-    !text.is_empty() && !text.starts_with('.') && text.bytes().all(is_plain)
+    !text.is_empty() && !text.starts_with(['.', '-']) && text.bytes().all(is_plain)
+}
+
+/// Returns `true` if the text is an image reference. Such text has nothing that a shell, a
+/// Dockerfile or a tool would interpret, apart from the brackets of an IPv6 address.
+pub fn is_image_reference(text: &str) -> bool {
+    // oci-spec knows no IPv6 addresses, and allows any letter in a tag.
+    let name = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        Some((host, rest)) if host.parse::<Ipv6Addr>().is_ok() && rest.contains('/') => {
+            format!("0.0{rest}")
+        }
+        _ => text.to_owned(),
+    };
+    name.is_ascii() && name.parse::<Reference>().is_ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn ambiguous_references_are_rejected() {
+        for text in [
+            "",
+            "--insecure",
+            "a b",
+            "a\nRUN rm -rf /",
+            "${BASE}:v1",
+            "a;b",
+            "docker://a",
+            "dir:/etc",
+            "dir:registry-auth/config.json",
+            "oci-archive:a/b:c",
+            "a'b",
+            "a\"b",
+            "é",
+            "a:é",
+            "r.io/Team/a",
+            "a@sha256:01",
+            "[$(a)]/b",
+            "a:v1+k3s1",
+        ] {
+            assert!(!is_image_reference(text), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn object_name_is_no_flag() {
+        assert!(!is_object_name("-sserver.example.com"));
+    }
 
     #[test]
     fn object_name_rejects_path_characters() {

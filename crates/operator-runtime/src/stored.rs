@@ -23,6 +23,8 @@ pub struct Unreadable {
     pub object: DynamicObject,
     /// A message that names the field and says what to do.
     pub message: String,
+    /// `true` if that field is in the status, so that no edit of the spec helps.
+    pub is_in_status: bool,
 }
 
 /// An object, or the reason why it cannot be read.
@@ -88,7 +90,11 @@ fn parse<K: Namespaced>(object: DynamicObject) -> Stored<K> {
     let path = error.path().to_string();
     let kind = K::kind(&()).to_lowercase();
     let message = message(&kind, &path, &error.into_inner().to_string());
-    Stored::Unreadable(Box::new(Unreadable { object, message }))
+    Stored::Unreadable(Box::new(Unreadable {
+        object,
+        message,
+        is_in_status: path.starts_with("status"),
+    }))
 }
 
 /// Returns a message that names the field and the remedy. It leaves out serde's error, which may
@@ -99,6 +105,12 @@ fn message(kind: &str, path: &str, error: &str) -> String {
     let path = name.map_or(path.to_owned(), |name| format!("{path}.{name}"));
     // The path may contain map keys of any length.
     let field = truncate(path.trim_start_matches('.'), 250);
+    if field.starts_with("status") {
+        return format!(
+            "{field} cannot be read by this version of the operator. Install the version that has \
+             written it, or delete the object"
+        );
+    }
     format!("{field} is missing or has another type. See `kubectl explain {kind}.spec`")
 }
 

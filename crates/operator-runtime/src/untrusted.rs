@@ -51,7 +51,7 @@ use serde::de::DeserializeOwned;
 pub use decode::{ANNOTATION_UNREADABLE, Untrusted, unreadable_reason};
 pub(crate) use decode::{UNREADABLE_OBJECTS, decode};
 pub use fields::Fields;
-pub use kinds::METADATA;
+pub use kinds::{METADATA, PodMounts};
 pub use response::RawList;
 pub(crate) use response::{RawEvent, RawWatch};
 

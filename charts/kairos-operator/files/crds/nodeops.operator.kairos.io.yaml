@@ -162,8 +162,7 @@ spec:
          description: Options for evicting Pods from the node before the command runs. If the node reboots, Pods that fit no other node may restart in place instead.
          properties:
           deleteEmptyDirData:
-           default: false
-           description: Also evict Pods with emptyDir volumes, whose data is lost. If false, they keep their data and restart in place on a node that reboots; any other node fails before anything is changed. Defaults to false.
+           description: "Also evict Pods with emptyDir volumes, whose data is lost. If false, they keep their data and restart in place on a node that reboots; any other node fails before anything is changed. If not set: false, unless the NodeOp is a rollback, belongs to an upgrade, or has the annotation operator.kairos.io/drain-defaults: upgrade."
            type: boolean
           enabled:
            default: false
@@ -310,7 +309,7 @@ spec:
          minimum: 300.0
          type: integer
         healthChecks:
-         description: Conditions that objects in the cluster must meet. While any of them fails, no more nodes start, except those on which an earlier operation has failed. Nodes in progress run to completion.
+         description: Conditions that objects in the cluster must meet. While any of them fails, no more nodes start, except those on which an earlier operation has failed. Nodes in progress run to completion. After the last reboot, the checks must pass within workloadTimeoutSeconds.
          items:
           description: A condition that objects in the cluster must meet before more nodes start.
           properties:
@@ -776,7 +775,7 @@ spec:
          maxItems: 64
          type: array
         workloadTimeoutSeconds:
-         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, a drained node waits for the replacements of its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, that node fails. If not set, it is 600. 0 turns these waits off.
+         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, a drained node waits for the replacements of its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, that node fails. If any other workload stays down after the reboots, the operation stops. If not set, it is 600. 0 turns these waits off.
          format: int32
          minimum: 0.0
          type: integer
@@ -864,8 +863,8 @@ spec:
            description: "Where the digest comes from: Spec, Registry, or Node if the registry did not answer and the nodes use their own copies, such as images that were imported from a file."
            enum:
             - Spec
-            - Registry
             - Node
+            - Registry
            type: string
          type: object
         lastUpdated:
@@ -888,9 +887,9 @@ spec:
          description: "The phase of the operation: Pending, Running, Completed or Failed."
          enum:
           - Pending
-          - Running
           - Completed
           - Failed
+          - Running
          type: string
         preview:
          description: Preview of what the operation would do, and of what would block it. Only set while it is paused and no node has started.
@@ -970,18 +969,91 @@ spec:
            description: The state of the post-rollout Job.
            enum:
             - Pending
-            - Running
             - Succeeded
             - Failed
+            - Running
            type: string
+          baseline:
+           description: Unstable. What was Ready in the cluster before the reboots. Only set in a NodeOp.
+           properties:
+            compared:
+             description: The nodes that had succeeded at the count, or at the last comparison that has passed.
+             properties:
+              controlPlane:
+               description: The number of control-plane nodes.
+               minimum: 0.0
+               type: integer
+              workers:
+               description: The number of workers.
+               minimum: 0.0
+               type: integer
+             required:
+              - controlPlane
+              - workers
+             type: object
+            followsFailure:
+             description: True if nodes may still run an image that has failed.
+             type: boolean
+            lastReadyTime:
+             description: Time at which all of them were last seen Ready.
+             format: date-time
+             type: string
+            nodes:
+             description: The number of Nodes.
+             minimum: 0.0
+             type: integer
+            templates:
+             description: "One word for each Pod template: a hash, its Ready Pods and, if it had any, its other Pods."
+             type: string
+            time:
+             description: Time at which the Pods were counted.
+             format: date-time
+             type: string
+            unavailableNodes:
+             description: One hash for each Node that was down or cordoned.
+             type: string
+            wait:
+             description: Set while the operation waits for workloads, or for the health checks after its last node.
+             properties:
+              elapsedSeconds:
+               description: Time that has counted against workloadTimeoutSeconds.
+               format: int64
+               type: integer
+              namespace:
+               description: The namespace of the first of these templates.
+               type: string
+              templates:
+               description: The hashes of the templates that lack Ready Pods. Not set in the wait for health checks.
+               type: string
+              updated:
+               description: Time at which elapsedSeconds was last brought up to date.
+               format: date-time
+               type: string
+             required:
+              - elapsedSeconds
+              - updated
+             type: object
+           required:
+            - compared
+            - lastReadyTime
+            - nodes
+            - templates
+            - time
+           type: object
           beforeFirstNode:
            description: The state of the pre-rollout Job.
            enum:
             - Pending
-            - Running
             - Succeeded
             - Failed
+            - Running
            type: string
+          degradation:
+           description: What has stopped the operation with the reason ClusterDegraded.
+           type: string
+          hasUnwatchedWorkloads:
+           description: True if the cluster has too many Pod templates to compare them all.
+           type: boolean
           newNodesExcluded:
            description: Why new nodes are not included although spec.includeNewNodes is true.
            type: string
@@ -990,6 +1062,11 @@ spec:
            type: string
           notStarted:
            description: Unstable. The selected nodes that a finished upgrade has not started. Not set if their names exceed 128 KiB.
+           items:
+            type: string
+           type: array
+          workloadsDown:
+           description: Up to 20 workloads that have stopped this operation or an earlier attempt of its upgrade, and have not been seen Ready since.
            items:
             type: string
            type: array

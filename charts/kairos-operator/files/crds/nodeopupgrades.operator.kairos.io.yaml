@@ -101,7 +101,7 @@ spec:
           - cronJob
          type: object
         allow:
-         description: "Compatibility checks to override. The message of a node that has rejected the image names the value to add here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull, OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade, UnconfirmedBoot, MissingComponent."
+         description: "Compatibility checks to override. The message of a node that has rejected the image names the value to add here. Remove it after the upgrade, because it also applies to the next image. Allowed values: NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesUpgrade, KubernetesSkew, ImageDiskFull, OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade, UnconfirmedBoot, MissingComponent, NewTaintOrLostDevice."
          items:
           description: A reason to reject an image for a node, which `allow` can override.
           enum:
@@ -109,6 +109,7 @@ spec:
            - OtherKubernetes
            - OtherDistribution
            - KubernetesDowngrade
+           - KubernetesUpgrade
            - KubernetesSkew
            - ImageDiskFull
            - OtherModel
@@ -118,6 +119,7 @@ spec:
            - Downgrade
            - UnconfirmedBoot
            - MissingComponent
+           - NewTaintOrLostDevice
           type: string
          maxItems: 16
          type: array
@@ -150,7 +152,6 @@ spec:
          type: boolean
         drainOptions:
          default:
-          deleteEmptyDirData: true
           enabled: true
           force: false
           ignoreDaemonSets: true
@@ -158,8 +159,7 @@ spec:
          description: Options for evicting Pods from a node before it is upgraded and rebooted.
          properties:
           deleteEmptyDirData:
-           default: true
-           description: Also evict Pods with emptyDir volumes, whose data is lost. If false, they restart in place when the node reboots. Defaults to true.
+           description: Also evict Pods with emptyDir volumes, whose data is lost. If false, they restart in place when the node reboots. If not set, only those restart in place whose emptyDir may hold data.
            type: boolean
           enabled:
            default: true
@@ -211,7 +211,7 @@ spec:
          description: Also upgrade nodes that already run the image, or that run a newer version. A node that joins later is downgraded only if allow has Downgrade. Defaults to false.
          type: boolean
         healthChecks:
-         description: Conditions that objects in the cluster must meet. While any of them fails, no more nodes start, except those on which an earlier operation has failed. Nodes in progress run to completion.
+         description: Conditions that objects in the cluster must meet. While any of them fails, no more nodes start, except those on which an earlier operation has failed. Nodes in progress run to completion. After the last reboot, the checks must pass within workloadTimeoutSeconds.
          items:
           description: A condition that objects in the cluster must meet before more nodes start.
           properties:
@@ -450,8 +450,7 @@ spec:
            type: object
          type: object
         rollbackOnFailure:
-         default: false
-         description: "If the upgrade fails, roll the failed nodes back to their previous image, with a drain and a reboot. Nodes that have succeeded keep the new image, and the upgrade stays Failed. The rollback ignores maintenanceWindows and healthChecks, but obeys paused and PodDisruptionBudgets. Cannot be combined with stopOnFailure: false or maxFailures. Defaults to false."
+         description: "If the upgrade fails, roll the failed nodes back to their previous image, with a drain and a reboot. Completed nodes follow if that shows that the image breaks a workload. The upgrade stays Failed. If not set, this is true for an upgrade that stops at its first failure. true also rolls back an upgrade that has already failed, and cannot be combined with stopOnFailure: false or maxFailures. false also stops a rollback in progress."
          type: boolean
         stopOnFailure:
          description: Do not start any more nodes once a node has failed. If not set, this is true unless maxFailures is set. Nodes in progress run to completion, unless they are still waiting for their cordon. Workers that were never Ready do not count as failures. Regardless of this field, no worker is upgraded after a control-plane node has failed.
@@ -475,7 +474,7 @@ spec:
          minimum: 180.0
          type: integer
         workloadTimeoutSeconds:
-         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, a drained node waits for the replacements of its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, that node fails. If not set, it is 600. 0 turns these waits off.
+         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, a drained node waits for the replacements of its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, that node fails. If any other workload stays down after the reboots, the operation stops. If not set, it is 600. 0 turns these waits off.
          format: int32
          minimum: 0.0
          type: integer
@@ -488,7 +487,7 @@ spec:
          rule: "!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))"
         - 
          message: "rollbackOnFailure needs an upgrade that stops at its first failure; remove maxFailures and stopOnFailure: false, or set rollbackOnFailure to false"
-         rule: "!self.rollbackOnFailure || !has(self.maxFailures) && (!has(self.stopOnFailure) || self.stopOnFailure)"
+         rule: "!has(self.rollbackOnFailure) || !self.rollbackOnFailure || !has(self.maxFailures) && (!has(self.stopOnFailure) || self.stopOnFailure)"
         - 
          message: the reboot would time out before the node can fall back; set rebootTimeoutSeconds to at least 300 plus twice fallbackAfterSeconds (default 1800), lower fallbackAfterSeconds, or set it to 0
          rule: "!has(self.rebootTimeoutSeconds) || !self.upgradeActive || self.fallbackAfterSeconds == 0 || self.rebootTimeoutSeconds >= 300 + 2 * self.fallbackAfterSeconds"
@@ -614,8 +613,8 @@ spec:
             enum:
              - Installed
              - NothingToDo
-             - Failed
              - Replaced
+             - Failed
             type: string
            rolledBackNodes:
             description: The nodes in failedNodes that were rolled back to their previous image.
@@ -655,8 +654,8 @@ spec:
            description: "Where the digest comes from: Spec, Registry, or Node if the registry did not answer and the nodes use their own copies, such as images that were imported from a file."
            enum:
             - Spec
-            - Registry
             - Node
+            - Registry
            type: string
          type: object
         lastUpdated:
@@ -761,6 +760,23 @@ spec:
         recovery:
          description: The upgrade of the recovery system that follows that of the active system. Not set before all nodes have completed the latter.
          properties:
+          earlierNodeOps:
+           description: "Only for a rollback: the NodeOps that have preceded that one. Completed nodes that follow the failed ones get a NodeOp of their own."
+           items:
+            type: string
+           type: array
+          evidence:
+           description: "Only for a rollback: what it has shown about the image so far. This decides whether the completed nodes follow."
+           properties:
+            brokenOn:
+             additionalProperties:
+              type: string
+             description: The completed nodes on which such a workload is broken, or was before their rollback, each with that workload.
+             type: object
+            verdict:
+             description: Inconclusive, Recovered, Proven or StillBroken.
+             type: string
+           type: object
           nodeOpName:
            description: The NodeOp, in the same namespace. Not set if there is none.
            type: string
@@ -771,8 +787,25 @@ spec:
            x-kubernetes-preserve-unknown-fields: true
          type: object
         rollback:
-         description: The rollback of the failed nodes. Only set if the upgrade has failed with rollbackOnFailure, after it had started to change a node.
+         description: The rollback of the failed nodes, and of the completed nodes that follow them. Only set if a node has failed after booting the image, and rollbackOnFailure applies.
          properties:
+          earlierNodeOps:
+           description: "Only for a rollback: the NodeOps that have preceded that one. Completed nodes that follow the failed ones get a NodeOp of their own."
+           items:
+            type: string
+           type: array
+          evidence:
+           description: "Only for a rollback: what it has shown about the image so far. This decides whether the completed nodes follow."
+           properties:
+            brokenOn:
+             additionalProperties:
+              type: string
+             description: The completed nodes on which such a workload is broken, or was before their rollback, each with that workload.
+             type: object
+            verdict:
+             description: Inconclusive, Recovered, Proven or StillBroken.
+             type: string
+           type: object
           nodeOpName:
            description: The NodeOp, in the same namespace. Not set if there is none.
            type: string
@@ -792,18 +825,91 @@ spec:
            description: The state of the post-rollout Job.
            enum:
             - Pending
-            - Running
             - Succeeded
             - Failed
+            - Running
            type: string
+          baseline:
+           description: Unstable. What was Ready in the cluster before the reboots. Only set in a NodeOp.
+           properties:
+            compared:
+             description: The nodes that had succeeded at the count, or at the last comparison that has passed.
+             properties:
+              controlPlane:
+               description: The number of control-plane nodes.
+               minimum: 0.0
+               type: integer
+              workers:
+               description: The number of workers.
+               minimum: 0.0
+               type: integer
+             required:
+              - controlPlane
+              - workers
+             type: object
+            followsFailure:
+             description: True if nodes may still run an image that has failed.
+             type: boolean
+            lastReadyTime:
+             description: Time at which all of them were last seen Ready.
+             format: date-time
+             type: string
+            nodes:
+             description: The number of Nodes.
+             minimum: 0.0
+             type: integer
+            templates:
+             description: "One word for each Pod template: a hash, its Ready Pods and, if it had any, its other Pods."
+             type: string
+            time:
+             description: Time at which the Pods were counted.
+             format: date-time
+             type: string
+            unavailableNodes:
+             description: One hash for each Node that was down or cordoned.
+             type: string
+            wait:
+             description: Set while the operation waits for workloads, or for the health checks after its last node.
+             properties:
+              elapsedSeconds:
+               description: Time that has counted against workloadTimeoutSeconds.
+               format: int64
+               type: integer
+              namespace:
+               description: The namespace of the first of these templates.
+               type: string
+              templates:
+               description: The hashes of the templates that lack Ready Pods. Not set in the wait for health checks.
+               type: string
+              updated:
+               description: Time at which elapsedSeconds was last brought up to date.
+               format: date-time
+               type: string
+             required:
+              - elapsedSeconds
+              - updated
+             type: object
+           required:
+            - compared
+            - lastReadyTime
+            - nodes
+            - templates
+            - time
+           type: object
           beforeFirstNode:
            description: The state of the pre-rollout Job.
            enum:
             - Pending
-            - Running
             - Succeeded
             - Failed
+            - Running
            type: string
+          degradation:
+           description: What has stopped the operation with the reason ClusterDegraded.
+           type: string
+          hasUnwatchedWorkloads:
+           description: True if the cluster has too many Pod templates to compare them all.
+           type: boolean
           newNodesExcluded:
            description: Why new nodes are not included although spec.includeNewNodes is true.
            type: string
@@ -812,6 +918,11 @@ spec:
            type: string
           notStarted:
            description: Unstable. The selected nodes that a finished upgrade has not started. Not set if their names exceed 128 KiB.
+           items:
+            type: string
+           type: array
+          workloadsDown:
+           description: Up to 20 workloads that have stopped this operation or an earlier attempt of its upgrade, and have not been seen Ready since.
            items:
             type: string
            type: array

@@ -490,18 +490,18 @@ spec:
            description: "Build a raw disk image: NAME.raw."
            type: boolean
           diskSize:
-           description: "Size of the disk images: a whole number of MiB, or a number with a unit such as \"10G\" or \"10Gi\". If not set: as small as possible. status.minDiskSize shows how large a disk must be for the first boot."
+           description: "Size of the disk images: a whole number of MiB, or a number with a unit such as \"10G\" or \"10Gi\". If not set: status.minDiskSize, the smallest size that the first boot needs."
            maxLength: 32
            type: string
            x-kubernetes-validations:
             - 
-             message: diskSize is not a size; write a whole number with M, G, T, Mi, Gi or Ti, for example "16Gi"
-             rule: self.matches('^([1-9][0-9]*([MGT]i?)?)?$')
+             message: diskSize is not a size; write a number with M, G, T, Mi, Gi or Ti, for example "16Gi"
+             rule: self.matches('^((0[.][0-9]+|[1-9][0-9]*([.][0-9]+)?)( ?[MGTmgt][Ii]?[Bb]?)?)?$')
           gceImage:
            description: "Build a disk image for Google Cloud: NAME.gce.tar.gz."
            type: boolean
           grubConfig:
-           description: A complete grub.cfg for the ISO that replaces the default one. If it has no boot entry, it has no effect, and status.warnings says so.
+           description: Settings that are appended to the boot menu of the ISO, or a grub.cfg with a boot entry, which replaces that menu.
            type: string
           iso:
            description: "Build an ISO: NAME.iso."
@@ -600,13 +600,13 @@ spec:
          description: "Build a raw disk image: NAME.raw. Flat form of artifacts.cloudImage."
          type: boolean
         diskSize:
-         description: "Size of the disk images: a whole number of MiB, or a number with a unit such as \"10Gi\". If not set: as small as possible. Flat form of artifacts.diskSize."
+         description: "Size of the disk images: a whole number of MiB, or a number with a unit such as \"10Gi\". If not set: status.minDiskSize. Flat form of artifacts.diskSize."
          maxLength: 32
          type: string
          x-kubernetes-validations:
           - 
-           message: diskSize is not a size; write a whole number with M, G, T, Mi, Gi or Ti, for example "16Gi"
-           rule: self.matches('^([1-9][0-9]*([MGT]i?)?)?$')
+           message: diskSize is not a size; write a number with M, G, T, Mi, Gi or Ti, for example "16Gi"
+           rule: self.matches('^((0[.][0-9]+|[1-9][0-9]*([.][0-9]+)?)( ?[MGTmgt][Ii]?[Bb]?)?)?$')
         dockerfileTemplateValues:
          additionalProperties:
           type: string
@@ -4334,7 +4334,7 @@ spec:
          description: "Build a disk image for Google Cloud: NAME.gce.tar.gz. Flat form of artifacts.gceImage."
          type: boolean
         grubConfig:
-         description: A grub.cfg that replaces the ISO's default. Flat form of artifacts.grubConfig.
+         description: Settings for the boot menu of the ISO, or a complete grub.cfg. Flat form of artifacts.grubConfig.
          type: string
         image:
          description: "The container image to build from: an existing image, or how to build it."
@@ -6685,9 +6685,9 @@ spec:
            phase:
             description: "The state of the exporter: Running, Succeeded or Failed."
             enum:
-             - Running
              - Succeeded
              - Failed
+             - Running
             type: string
            retry:
             description: The value of the annotation build.kairos.io/retry with which the exporter was started. Another value starts it again if it has failed.
@@ -6751,7 +6751,7 @@ spec:
           type: object
          type: array
         warnings:
-         description: Problems that do not fail the build, such as a default password in a disk image.
+         description: Problems that do not fail the build, such as a disk that is too small.
          items:
           description: A problem that does not fail the build.
           properties:
@@ -6763,9 +6763,9 @@ spec:
             enum:
              - DefaultPassword
              - DiskTooSmall
-             - SuspiciousInput
              - ClaimNotUpdated
              - ImageReused
+             - SuspiciousInput
             type: string
           required:
            - message

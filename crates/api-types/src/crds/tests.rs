@@ -256,7 +256,6 @@ fn defaults_match_design() {
         ("/allowControlPlaneParallel", false.into()),
         ("/drainOptions/properties/enabled", false.into()),
         ("/drainOptions/properties/force", false.into()),
-        ("/drainOptions/properties/deleteEmptyDirData", false.into()),
         ("/drainOptions/properties/ignoreDaemonSets", true.into()),
         ("/drainOptions/properties/timeoutSeconds", 3600.into()),
         ("/preflight/properties/activeDeadlineSeconds", 120.into()),
@@ -297,13 +296,18 @@ fn defaults_match_design() {
     for (option, default) in [
         ("enabled", true),
         ("force", false),
-        ("deleteEmptyDirData", true),
         ("ignoreDaemonSets", true),
     ] {
         let drain = &upgrade["drainOptions"];
         assert_eq!(drain["default"][option], default, "{option}");
         let property = &drain["properties"][option];
         assert_eq!(property["default"], default, "{option}");
+    }
+    // Unset means that the controller decides for each Pod.
+    for drain in [&node_op["drainOptions"], &upgrade["drainOptions"]] {
+        assert!(drain["default"].get("deleteEmptyDirData").is_none());
+        let property = &drain["properties"]["deleteEmptyDirData"];
+        assert!(property.get("default").is_none());
     }
 }
 

@@ -1,7 +1,11 @@
 //! Drain options of a NodeOp: the options of `kubectl drain`, named as in the Go operator.
 
+use kube::ResourceExt as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use super::NodeOp;
+use crate::names::{ANNOTATION_DRAIN_DEFAULTS, VALUE_UPGRADE};
 
 /// Options for evicting Pods from a node. Evictions respect PodDisruptionBudgets. If these options
 /// forbid evicting a Pod, the node fails before anything is changed, unless it reboots
@@ -30,8 +34,10 @@ pub struct DrainOptions {
 
     /// Also evict Pods with emptyDir volumes, whose data is lost. If false, they keep their data
     /// and restart in place on a node that reboots; any other node fails before anything is
-    /// changed.
-    pub delete_empty_dir_data: bool,
+    /// changed. If not set: false, unless the NodeOp is a rollback, belongs to an upgrade, or has
+    /// the annotation operator.kairos.io/drain-defaults: upgrade.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delete_empty_dir_data: Option<bool>,
 
     /// Timeout in seconds for draining one node. When it expires, the node fails and is uncordoned.
     /// 0 means no timeout.
@@ -46,8 +52,26 @@ impl Default for DrainOptions {
             force: false,
             grace_period_seconds: None,
             ignore_daemon_sets: true,
-            delete_empty_dir_data: false,
+            delete_empty_dir_data: None,
             timeout_seconds: 3600,
         }
+    }
+}
+
+impl NodeOp {
+    /// Returns the options with which the NodeOp drains. `delete_empty_dir_data` stays `None` only
+    /// if the controller decides for each Pod, as it does in an upgrade.
+    pub fn drain_options(&self) -> DrainOptions {
+        let mut options = self.spec.drain_options.clone().unwrap_or_default();
+        let purpose = self.purpose();
+        let defaults = self.annotations().get(ANNOTATION_DRAIN_DEFAULTS);
+        let drains_like_upgrade = purpose.is_part_of_upgrade()
+            || purpose.is_rollback()
+            || defaults.is_some_and(|defaults| defaults == VALUE_UPGRADE);
+        // Without a reboot, no Pod can restart in place.
+        if !drains_like_upgrade || !self.spec.reboot_on_success {
+            options.delete_empty_dir_data.get_or_insert(false);
+        }
+        options
     }
 }

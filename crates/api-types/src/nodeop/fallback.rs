@@ -29,12 +29,13 @@ pub struct NodeFallback {
 pub enum FallbackPhase {
     /// The node is going to reboot into its previous image.
     Pending,
-    /// Like `Pending` if the node has a watchdog, which is not known.
-    Unknown,
     /// The node has rebooted into its previous image.
     Completed,
     /// The node no longer falls back, for example because an administrator has kept the image.
     Cancelled,
+    /// Like `Pending` if the node has a watchdog, which is not known.
+    #[serde(other)]
+    Unknown,
 }
 
 impl FallbackPhase {
@@ -52,7 +53,10 @@ impl NodeFallback {
     /// Reads the pending fallback of a failed node from its annotation, which outlives the upgrade.
     pub fn from_node(node: &Node) -> Option<Self> {
         let value = node.annotations().get(ANNOTATION_PENDING_VERIFICATION)?;
-        let value: Value = serde_json::from_str(value).ok()?;
+        let Ok(value) = serde_json::from_str::<Value>(value) else {
+            let (phase, time) = (FallbackPhase::Unknown, None);
+            return Some(Self { phase, time });
+        };
         let fallback = value.get("fallback")?;
         Some(Self {
             phase: FallbackPhase::expected(fallback["isAssumed"] == true),
@@ -81,7 +85,7 @@ impl NodeFallback {
                 );
                 format!(
                     "It is unknown whether the node has a watchdog, because the report of its Job \
-                     is lost. With one, it falls back {when}. {keep}"
+                     is lost or unreadable. With one, it falls back {when}. {keep}"
                 )
             }
             // No Pod has run that could count the files.

@@ -40,6 +40,7 @@ pub enum PendingLookup {
     /// A node looks for its own copy, and pulls the image if it has none.
     Node,
     /// The registry is asked once more, because the node may have got the image from there.
+    #[serde(other)]
     Registry,
 }
 
@@ -48,11 +49,12 @@ pub enum PendingLookup {
 pub enum ImageSource {
     /// The spec names the digest.
     Spec,
-    /// A kubelet asked the registry.
-    #[default]
-    Registry,
     /// A node's copy of the image.
     Node,
+    /// A kubelet asked the registry.
+    #[default]
+    #[serde(other)]
+    Registry,
 }
 
 impl ResolvedImage {

@@ -1,22 +1,29 @@
 //! Reads the valid parts of a stored NodeOp that is invalid as a whole.
 
 use kube::core::DynamicObject;
+use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 
-use super::{NodeOp, NodeOpStatus};
+use super::{NodeOp, NodeOpStatus, NodePhase, NodeStatus};
 
 impl NodeOp {
     /// Returns the NodeOp with the parts of its spec and status that can be deserialized. They are
-    /// enough to protect and release its nodes, but not to continue the operation.
+    /// enough to protect and release its nodes, but not to continue the operation. A node
+    /// whose entry cannot be read counts as in progress.
     pub fn readable_parts(object: DynamicObject) -> Self {
         let status = || read(&object, "/status");
         let nodes = || {
             let entries = object.data.pointer("/status/nodeStatuses")?.as_object()?;
-            let read = |entry: &serde_json::Value| serde_json::from_value(entry.clone()).ok();
+            let read = |entry| {
+                NodeStatus::deserialize(entry).unwrap_or(NodeStatus {
+                    phase: NodePhase::Unknown,
+                    ..NodeStatus::default()
+                })
+            };
             Some(NodeOpStatus {
                 node_statuses: entries
                     .iter()
-                    .filter_map(|(node, entry)| Some((node.clone(), read(entry)?)))
+                    .map(|(node, entry)| (node.clone(), read(entry)))
                     .collect(),
                 ..NodeOpStatus::default()
             })
@@ -38,7 +45,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::nodeop::{NodePhase, Phase};
+    use crate::nodeop::Phase;
 
     fn readable_parts(spec: &serde_json::Value, status: &serde_json::Value) -> NodeOp {
         let object =
@@ -61,11 +68,11 @@ mod tests {
 
         let half = readable_parts(
             &json!({"command": ["run"], "rebootOnSuccess": true}),
-            &json!({"phase": "Odd", "nodeStatuses": node_statuses}),
+            &json!({"phase": 5, "nodeStatuses": node_statuses}),
         );
         assert!(half.spec.reboot_on_success);
         let entries = half.status.unwrap().node_statuses;
-        assert_eq!(entries.len(), 1);
+        assert!(entries["b"].is_in_progress());
         assert_eq!(entries["a"].phase, NodePhase::Running);
     }
 }

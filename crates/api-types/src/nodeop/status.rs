@@ -12,6 +12,7 @@ use strum::{IntoStaticStr, VariantNames};
 use super::fallback::{FallbackPhase, NodeFallback};
 use super::image::ResolvedImage;
 use crate::agent::{NodeRole, UpgradeCode, code_of};
+use crate::baseline::TaintsAndDevices;
 use crate::node_reason::NodeReason;
 use crate::rollout::{Preview, Rollout, RolloutStatus};
 
@@ -100,13 +101,14 @@ pub enum Phase {
     /// No node has started.
     #[default]
     Pending,
-    /// Nodes are in progress or waiting for a slot.
-    Running,
     /// Every selected node is done, except nodes with the annotation
     /// operator.kairos.io/do-not-disrupt.
     Completed,
     /// At least one node failed, and no further node will start.
     Failed,
+    /// Nodes are in progress or waiting for a slot.
+    #[serde(other)]
+    Running,
 }
 
 impl Phase {
@@ -230,6 +232,18 @@ pub struct InternalStatus {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pod_lacks_image: bool,
 
+    /// Up to three workloads for which the node has failed in an upgrade, each with the number of
+    /// Ready Pods that it needs. Each automatic rollback waits for them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub broken_workloads: BTreeMap<String, u32>,
+
+    /// Shared. In an automatic rollback: the state of those workloads after this node's rollback.
+    pub evidence: Option<super::ImageEvidence>,
+
+    /// Shared. True if the node had completed an upgrade, whose rollback has then changed it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub follows_rollback: bool,
+
     /// Shared. True if the node was down when it failed in an upgrade, and has been Ready since.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_returned: bool,
@@ -239,6 +253,15 @@ pub struct InternalStatus {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_left_image: bool,
 
+    /// Shared. True if an upgrade has failed after its command had started, and a Pod has then
+    /// selected the running system for the next boot.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_undone: bool,
+
+    /// True if the node only reboots, because an earlier NodeOp has run the command in this boot.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skips_command: bool,
+
     /// The part of the message of a wait that says what holds the node up. Only set if the
     /// message says more than that.
     pub wait: Option<String>,
@@ -246,7 +269,7 @@ pub struct InternalStatus {
     /// The rollback watchdog of the node. Not set if the command has armed none.
     pub watchdog: Option<ExpectedWatchdog>,
 
-    /// Set while the node may undo the command's change, which no Pod has confirmed yet.
+    /// Set while the command's change may still be undone, and no Pod has confirmed it.
     pub unconfirmed: Option<UnconfirmedChange>,
 
     /// Time that has counted against each timeout so far.
@@ -272,8 +295,15 @@ pub struct InternalStatus {
     /// The wait for the replacements of evicted Pods, before the command.
     pub replacements: Option<ReplacementWait>,
 
+    /// The Pods that restart in place for the sake of a volume, to notice if they are replaced.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub kept_volumes: Vec<KeptVolume>,
+
     /// The wait for the node's workloads, after the reboot.
     pub workloads: Option<WorkloadWait>,
+
+    /// What the node had just before the reboot of an upgrade.
+    pub before_reboot: Option<TaintsAndDevices>,
 
     /// The period for which the node has been continuously Ready, for minReadySeconds.
     pub soak: Option<Soak>,
@@ -301,12 +331,32 @@ pub struct InternalStatus {
     /// is Ready with a different boot ID.
     #[serde(rename = "bootID")]
     pub boot_id: Option<String>,
+
+    /// What format 1 has stored instead of `watchdog`. Only the migration reads it.
+    #[schemars(skip)]
+    pub watchdog_seconds: Option<i32>,
+
+    /// What format 1 has stored instead of `unconfirmed`. Only the migration reads it.
+    #[serde(rename = "unconfirmedBootID")]
+    #[schemars(skip)]
+    pub unconfirmed_boot_id: Option<String>,
 }
 
 impl InternalStatus {
     fn is_empty(&self) -> bool {
         *self == Self::default()
     }
+}
+
+/// A volume that lasts only as long as its Pod stays on the node.
+#[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptVolume {
+    /// The Pod, as namespace/name.
+    pub pod: String,
+    /// The UID of the Pod.
+    pub uid: String,
+    /// The volume, such as emptyDir data.
+    pub volume: String,
 }
 
 /// What the controller knows about the rollback watchdog of a node.
@@ -319,7 +369,7 @@ pub struct ExpectedWatchdog {
     pub assumed: bool,
 }
 
-/// A change of the configuration that the node's watchdog guards.
+/// A change that is undone unless a Pod confirms it.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnconfirmedChange {
     /// Set if the node has failed, and keeps its claim until it has undone the change.
@@ -344,10 +394,11 @@ pub struct PendingFailure {
 /// Why a node is verified without running the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Recheck {
-    /// The node is up to date, but an earlier attempt has failed or was stopped there.
-    AfterFailure,
     /// The node has gone down or rebooted soon after its success.
     AfterOutage,
+    /// The node is up to date, but an earlier attempt has failed or was stopped there.
+    #[serde(other)]
+    AfterFailure,
 }
 
 /// A problem that did not fail the node.
@@ -374,16 +425,18 @@ impl NodeWarning {
 pub enum NodeState {
     /// The node failed before it got a slot.
     NotStarted,
-    /// The command has not run. Pods may have been evicted.
+    /// The command has not run, or the image of an upgrade is no longer selected for the next boot.
+    /// Pods may have been evicted.
     Unchanged,
-    /// The command has run or may have run, fully or partially.
-    Changed,
     /// The command succeeded, and the node is still in its old boot. Its next boot is unverified.
     NotRebooted,
     /// The node went down for its reboot and has not come back.
     Down,
     /// The command, and the reboot if there was one, succeeded. The verification did not.
     Unverified,
+    /// The command has run or may have run, fully or partially.
+    #[serde(other)]
+    Changed,
 }
 
 impl NodeState {
@@ -401,6 +454,7 @@ pub enum CordonOwner {
     /// An earlier operation, which has failed on the node.
     EarlierOperation,
     /// An administrator or another controller. No operation removes this cordon.
+    #[serde(other)]
     Administrator,
 }
 
@@ -464,12 +518,9 @@ pub struct ReplacementWait {
     pub next_check_time: Option<Time>,
 }
 
-/// What a draining node awaits of its replacements, in order.
+/// What a draining node awaits of its replacements. It begins with Evicting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ReplacementPhase {
-    /// Pods are leaving the node.
-    #[default]
-    Evicting,
     /// Replacements have a few seconds to get a node.
     Scheduling,
     /// The replacements on upgraded nodes have to become Ready.
@@ -478,6 +529,10 @@ pub enum ReplacementPhase {
     Watching,
     /// They are Ready, and all Pods that can move have left. Nothing is checked again.
     Passed,
+    /// Pods are leaving the node.
+    #[default]
+    #[serde(other)]
+    Evicting,
 }
 
 /// The wait for the workloads that the Node's annotation operator.kairos.io/workloads lists.
@@ -498,16 +553,17 @@ pub struct WorkloadWait {
     pub next_check_time: Option<Time>,
 }
 
-/// What a rebooted node awaits of its workloads, in order.
+/// What a rebooted node awaits of its workloads. It begins with Returning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum WorkloadPhase {
-    /// The node has rebooted, and all its workloads have to come back.
-    #[default]
-    Returning,
     /// They have been back. Pods on this node and on upgraded nodes have to stay Ready.
     Watching,
     /// Other nodes have taken the blame for a workload. Pods on this node have to stay Ready.
     WatchingOwnPods,
+    /// The node has rebooted, and all its workloads have to come back.
+    #[default]
+    #[serde(other)]
+    Returning,
 }
 
 /// A period for which a node has been continuously Ready.
@@ -529,15 +585,28 @@ impl NodeStatus {
 
     /// Returns `true` if the node holds a slot. Nothing changes on a node before it gets a slot.
     pub fn is_in_progress(&self) -> bool {
-        !self.is_finished() && self.step.is_some_and(NodeStep::has_slot)
+        self.is_unreadable() || !self.is_finished() && self.step.is_some_and(NodeStep::has_slot)
+    }
+
+    /// Returns `true` if it is unknown how far the node has got, so that it keeps its slot, and no
+    /// step may run.
+    pub fn is_unreadable(&self) -> bool {
+        self.phase == NodePhase::Unknown
+            || !self.is_finished() && self.step == Some(NodeStep::Unknown)
+    }
+
+    /// Returns `true` if the node's wait needs an administrator, if it lasts.
+    pub fn needs_attention(&self) -> bool {
+        self.is_unreadable() || self.reason.is_some_and(NodeReason::needs_attention)
     }
 
     /// Returns `true` if the node holds a slot and is no longer waiting for its claim. A node that
     /// is only verified again is never claimed, so it does not count.
     pub fn is_disrupted(&self) -> bool {
+        let is_past_claim = self.is_unreadable() || self.step.is_some_and(NodeStep::has_drained);
         self.is_in_progress()
             && self.internal.recheck.is_none()
-            && (self.internal.claim_time.is_some() || self.step.is_some_and(NodeStep::has_drained))
+            && (self.internal.claim_time.is_some() || is_past_claim)
     }
 
     /// Returns `true` if the node holds a slot, or has held one until its result. Reads only fields
@@ -546,7 +615,9 @@ impl NodeStatus {
         match self.phase {
             NodePhase::Completed => self.reason != Some(NodeReason::Skipped),
             NodePhase::Failed => self.state != Some(NodeState::NotStarted),
-            NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => self.is_in_progress(),
+            NodePhase::Pending | NodePhase::Preflight | NodePhase::Running | NodePhase::Unknown => {
+                self.is_in_progress()
+            }
         }
     }
 
@@ -595,7 +666,7 @@ impl NodeStatus {
     pub fn has_failed_after_command(&self) -> bool {
         self.phase == NodePhase::Failed
             && self.reason != Some(NodeReason::Replaced)
-            && self.state.is_some_and(NodeState::is_changed)
+            && (self.state.is_some_and(NodeState::is_changed) || self.internal.is_undone)
     }
 
     /// Returns what `excludeNodes` of a later NodeOp has for this node, once it is done. If new
@@ -645,6 +716,10 @@ pub enum NodePhase {
     Completed,
     /// The operation failed.
     Failed,
+    /// A value from a newer version of this operator.
+    #[serde(other)]
+    #[schemars(skip)]
+    Unknown,
 }
 
 impl NodePhase {
@@ -661,12 +736,13 @@ pub enum RebootStatus {
     /// No reboot was requested.
     #[default]
     NotRequested,
-    /// The node will reboot, or is rebooting.
-    Pending,
     /// The node is Ready with a new boot ID.
     Completed,
     /// The node failed before its reboot, so it was not rebooted.
     Cancelled,
+    /// The node will reboot, or is rebooting.
+    #[serde(other)]
+    Pending,
 }
 
 /// The current step on an unfinished node, in order. `docs/how-upgrades-work.md` describes each.
@@ -703,6 +779,10 @@ pub enum NodeStep {
     /// The node is uncordoned. Its workloads must be Ready again after a reboot, and then the
     /// node and its Pods must stay Ready for minReadySeconds.
     Soaking,
+    /// A value from a newer version of this operator.
+    #[serde(other)]
+    #[schemars(skip)]
+    Unknown,
 }
 
 impl NodeStep {
@@ -720,7 +800,8 @@ impl NodeStep {
             | Self::AwaitingReboot
             | Self::Rebooting
             | Self::Verifying
-            | Self::Soaking => true,
+            | Self::Soaking
+            | Self::Unknown => true,
             Self::Preflight | Self::Waiting => false,
         }
     }
@@ -734,7 +815,8 @@ impl NodeStep {
             | Self::AwaitingReboot
             | Self::Rebooting
             | Self::Verifying
-            | Self::Soaking => true,
+            | Self::Soaking
+            | Self::Unknown => true,
             Self::Preflight | Self::Waiting | Self::Draining => false,
         }
     }
@@ -746,7 +828,8 @@ impl NodeStep {
             | Self::Running
             | Self::AwaitingReboot
             | Self::Rebooting
-            | Self::Verifying => true,
+            | Self::Verifying
+            | Self::Unknown => true,
             Self::Preflight | Self::Waiting | Self::Draining | Self::Soaking => false,
         }
     }
@@ -758,7 +841,8 @@ impl NodeStep {
             | Self::AwaitingReboot
             | Self::Rebooting
             | Self::Verifying
-            | Self::Soaking => true,
+            | Self::Soaking
+            | Self::Unknown => true,
             Self::Preflight | Self::Waiting | Self::Draining | Self::Starting => false,
         }
     }
@@ -766,7 +850,7 @@ impl NodeStep {
     /// Returns `true` if the command may be running. In Starting, its Job may exist already.
     pub fn may_run_command(self) -> bool {
         match self {
-            Self::Starting | Self::Running => true,
+            Self::Starting | Self::Running | Self::Unknown => true,
             Self::Preflight
             | Self::Waiting
             | Self::Draining
@@ -788,7 +872,8 @@ impl NodeStep {
             | Self::Starting
             | Self::AwaitingReboot
             | Self::Verifying
-            | Self::Soaking => false,
+            | Self::Soaking
+            | Self::Unknown => false,
         }
     }
 
@@ -796,16 +881,19 @@ impl NodeStep {
     pub fn has_finished_command(self) -> bool {
         match self {
             Self::AwaitingReboot | Self::Rebooting | Self::Verifying | Self::Soaking => true,
-            Self::Preflight | Self::Waiting | Self::Draining | Self::Starting | Self::Running => {
-                false
-            }
+            Self::Preflight
+            | Self::Waiting
+            | Self::Draining
+            | Self::Starting
+            | Self::Running
+            | Self::Unknown => false,
         }
     }
 
     /// Returns `true` if the reboot, if the operation has one, may have been requested.
     pub fn has_started_reboot(self) -> bool {
         match self {
-            Self::Rebooting | Self::Verifying | Self::Soaking => true,
+            Self::Rebooting | Self::Verifying | Self::Soaking | Self::Unknown => true,
             Self::Preflight
             | Self::Waiting
             | Self::Draining
@@ -825,7 +913,8 @@ impl NodeStep {
             | Self::Starting
             | Self::Running
             | Self::AwaitingReboot
-            | Self::Rebooting => false,
+            | Self::Rebooting
+            | Self::Unknown => false,
         }
     }
 }

@@ -30,8 +30,9 @@ pub struct UpgradeDrainOptions {
     pub ignore_daemon_sets: bool,
 
     /// Also evict Pods with emptyDir volumes, whose data is lost. If false, they restart in place
-    /// when the node reboots.
-    pub delete_empty_dir_data: bool,
+    /// when the node reboots. If not set, only those restart in place whose emptyDir may hold data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delete_empty_dir_data: Option<bool>,
 
     /// Timeout in seconds for draining one node. When it expires, the node fails. 0 means no
     /// timeout.
@@ -46,7 +47,7 @@ impl Default for UpgradeDrainOptions {
             force: false,
             grace_period_seconds: None,
             ignore_daemon_sets: true,
-            delete_empty_dir_data: true,
+            delete_empty_dir_data: None,
             timeout_seconds: 3600,
         }
     }

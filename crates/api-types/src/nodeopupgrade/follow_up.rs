@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::nodeop::NodeStatus;
+use crate::nodeop::{ImageEvidence, ImageVerdict, NodeStatus};
 
 /// A NodeOp that follows the upgrade of the active system, and the results of its nodes.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -15,6 +15,16 @@ pub struct FollowUpStatus {
     /// The NodeOp, in the same namespace. Not set if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_op_name: Option<String>,
+
+    /// Only for a rollback: the NodeOps that have preceded that one. Completed nodes that follow
+    /// the failed ones get a NodeOp of their own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier_node_ops: Vec<String>,
+
+    /// Only for a rollback: what it has shown about the image so far. This decides whether the
+    /// completed nodes follow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub evidence: Option<ImageEvidence>,
 
     /// The phase, step, reason and message of each node in that NodeOp, keyed by node name. A
     /// skipped node is Completed with the reason Skipped.
@@ -35,6 +45,14 @@ impl FollowUpStatus {
             last_updated: reported.last_updated.clone(),
             ..NodeStatus::default()
         }
+    }
+
+    /// Returns what a rollback has shown about the image so far.
+    pub fn verdict(&self) -> ImageVerdict {
+        self.evidence
+            .as_ref()
+            .map(|evidence| evidence.verdict)
+            .unwrap_or_default()
     }
 
     /// Returns `true` if every node has a result.

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use serde_with::skip_serializing_none;
 
 use super::{FollowUpStatus, NodeOpUpgradeSpec};
 use crate::ImageReference;
+use crate::lenient::readable_fields;
 use crate::nodeop::{
-    FailedNode, FailedState, NextStep, NodeCounts, NodePhase, NodeReason, NodeState, NodeStatus,
-    Phase, ResolvedImage,
+    FailedNode, FailedState, ImageVerdict, NextStep, NodeCounts, NodePhase, NodeReason, NodeState,
+    NodeStatus, Phase, ResolvedImage,
 };
 use crate::rollout::{Preview, RolloutStatus};
 
@@ -72,8 +73,8 @@ pub struct NodeOpUpgradeStatus {
     /// all nodes have completed the latter.
     pub recovery: Option<FollowUpStatus>,
 
-    /// The rollback of the failed nodes. Only set if the upgrade has failed with
-    /// rollbackOnFailure, after it had started to change a node.
+    /// The rollback of the failed nodes, and of the completed nodes that follow them. Only set if a
+    /// node has failed after booting the image, and rollbackOnFailure applies.
     pub rollback: Option<FollowUpStatus>,
 
     /// The nodes that the rollback has returned to their previous image, as one line that is
@@ -110,49 +111,76 @@ impl NodeOpUpgradeStatus {
     /// Returns what has become of this node, or `None` unless it has failed.
     pub fn failed_node(&self, node: &str) -> Option<FailedNode> {
         let entry = self.node_statuses.get(node)?;
-        let rollback = self
-            .rollback
-            .as_ref()
-            .and_then(|rollback| rollback.nodes.get(node));
+        let rollback = self.rollback_of(node);
         (entry.phase == NodePhase::Failed).then(|| FailedNode::assess(entry, rollback))
     }
 
-    /// Returns `true` if `spec.rollbackOnFailure` has returned this node to its previous image.
+    /// Returns `true` if the upgrade's rollback has returned this node to its previous image.
     pub fn is_rolled_back(&self, node: &str) -> bool {
-        self.failed_node(node)
-            .is_some_and(|node| node.state == FailedState::RolledBack)
+        let entry = self.node_statuses.get(node);
+        entry
+            .zip(self.rollback_of(node))
+            .is_some_and(|(entry, rollback)| {
+                FailedNode::assess(entry, Some(rollback)).state == FailedState::RolledBack
+            })
     }
 
-    /// Returns the advice about the nodes that keep an image from which others were rolled back.
-    /// The next upgrade would make it their previous image.
+    /// Returns the node's entry in the upgrade's rollback, if it has one.
+    pub fn rollback_of(&self, node: &str) -> Option<&NodeStatus> {
+        self.rollback.as_ref()?.nodes.get(node)
+    }
+
+    /// Returns the nodes that have completed the upgrade, and are not part of `rollback`.
+    pub fn completed_outside<'a>(
+        &'a self,
+        rollback: &'a FollowUpStatus,
+    ) -> impl Iterator<Item = &'a String> {
+        self.node_statuses
+            .iter()
+            .filter(|(name, entry)| entry.has_succeeded() && !rollback.nodes.contains_key(*name))
+            .map(|(name, _)| name)
+    }
+
+    /// Says which nodes keep the image after a rollback, and what will happen to them.
     pub fn describe_upgraded_nodes(&self) -> Option<String> {
+        let rollback = self.rollback.as_ref()?;
+        let nodes: Vec<&str> = self
+            .completed_outside(rollback)
+            .map(String::as_str)
+            .collect();
+        let (named, others) = nodes.split_at(nodes.len().min(MAX_NAMES_IN_COMMAND));
+        let (keep, are, them) = match named {
+            [] => return None,
+            [_] => ("keeps", "is", "it"),
+            _ => ("keep", "are", "them"),
+        };
+        let (more, likewise) = match others.len() {
+            0 => (String::new(), ""),
+            more => (
+                format!(", and {more} more"),
+                ", and likewise for the others",
+            ),
+        };
+        let subject = format!("{}{more} {keep} the image", named.join(", "));
+        let command = format!("`kubectl kairos rollback {}`{likewise}", named.join(" "));
         let blames_image = |name: &String| {
             self.failed_node(name).is_some_and(|node| {
                 node.state == FailedState::RolledBack && node.next_step != NextStep::CheckRegistry
             })
         };
-        let failed = self.node_statuses.keys().find(|name| blames_image(name))?;
-        let nodes: Vec<&str> = self
-            .node_statuses
-            .iter()
-            .filter(|(_, entry)| entry.has_succeeded())
-            .map(|(name, _)| name.as_str())
-            .collect();
-        let (named, others) = nodes.split_at(nodes.len().min(MAX_NAMES_IN_COMMAND));
-        let subject = match named {
-            [] => return None,
-            [node] => format!("{node} still runs"),
-            _ => "other nodes still run".to_owned(),
-        };
-        let rest = match others.len() {
-            0 => String::new(),
-            more => format!(", and likewise for the other {more} that have completed"),
-        };
-        Some(format!(
-            "The image has failed on {failed}, but {subject} it. Before the next upgrade, run \
-             `kubectl kairos rollback {}`{rest}.",
-            named.join(" ")
-        ))
+        Some(match rollback.verdict() {
+            ImageVerdict::Recovered | ImageVerdict::Proven => {
+                format!("{subject} for now, and {are} rolled back before the next one.")
+            }
+            ImageVerdict::StillBroken => {
+                format!("{subject}, and no further node is rolled back. Run {command}.")
+            }
+            ImageVerdict::Inconclusive if rollback.nodes.keys().any(blames_image) => format!(
+                "{subject}, and the next upgrade makes it the previous one. To roll {them} back \
+                 first, run {command}."
+            ),
+            ImageVerdict::Inconclusive => format!("{subject}."),
+        })
     }
 
     /// Returns `true` if the history shows this image as completed, so that an edit may return to
@@ -181,7 +209,7 @@ impl NodeOpUpgradeStatus {
             .any(|node| match node.phase {
                 NodePhase::Pending | NodePhase::Preflight => false,
                 NodePhase::Completed => node.has_succeeded(),
-                NodePhase::Running | NodePhase::Failed => true,
+                NodePhase::Running | NodePhase::Failed | NodePhase::Unknown => true,
             })
     }
 
@@ -254,10 +282,11 @@ pub enum UpgradeResult {
     Installed,
     /// Every selected node was skipped.
     NothingToDo,
-    /// At least one node failed, or no node could start.
-    Failed,
     /// An edit or a retry superseded the upgrade before all nodes were done.
     Replaced,
+    /// At least one node failed, or no node could start.
+    #[serde(other)]
+    Failed,
 }
 
 /// The request from which the upgrade's latest NodeOp was created.
@@ -313,9 +342,11 @@ pub struct AcceptedRequest {
 }
 
 impl AcceptedRequest {
-    /// Returns the spec, with defaults for fields that were added since it was stored.
+    /// Returns the spec, with defaults for fields that were added since it was stored. A field
+    /// that cannot be read has its default too. Otherwise, the next edit would count as a new
+    /// image, which restarts a finished upgrade and forgets its digest.
     pub fn parsed_spec(&self) -> Option<NodeOpUpgradeSpec> {
-        NodeOpUpgradeSpec::deserialize(&self.spec).ok()
+        readable_fields(&self.spec, json!({"image": self.spec["image"]}))
     }
 }
 
@@ -325,6 +356,7 @@ pub enum Deferral {
     /// The upgrade has completed, or was restored or superseded.
     Finished,
     /// A node has failed after its command had started, and a new NodeOp would delete its logs.
+    #[serde(other)]
     NodeFailed,
 }
 
@@ -367,6 +399,10 @@ pub enum UpgradePhase {
     Completed,
     /// At least one node failed, and no further node will start.
     Failed,
+    /// A value from a newer version of this operator.
+    #[serde(other)]
+    #[schemars(skip)]
+    Unknown,
 }
 
 impl From<Phase> for UpgradePhase {
@@ -382,8 +418,6 @@ impl From<Phase> for UpgradePhase {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

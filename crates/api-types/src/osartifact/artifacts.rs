@@ -48,8 +48,7 @@ pub struct ArtifactsSpec {
     pub uki: Option<UkiSpec>,
 
     /// Size of the disk images: a whole number of MiB, or a number with a unit such as "10G" or
-    /// "10Gi". If not set: as small as possible. status.minDiskSize shows how large a disk must be
-    /// for the first boot.
+    /// "10Gi". If not set: status.minDiskSize, the smallest size that the first boot needs.
     #[schemars(schema_with = "schema::disk_size")]
     pub disk_size: Option<String>,
 
@@ -62,8 +61,8 @@ pub struct ArtifactsSpec {
     /// "cloud-config.yaml".
     pub cloud_config_ref: Option<SecretKeySelector>,
 
-    /// A complete grub.cfg for the ISO that replaces the default one. If it has no boot entry, it
-    /// has no effect, and status.warnings says so.
+    /// Settings that are appended to the boot menu of the ISO, or a grub.cfg with a boot entry,
+    /// which replaces that menu.
     pub grub_config: Option<String>,
 
     /// Changes to /etc/os-release of the images: lines of KEY=value, which leave other keys

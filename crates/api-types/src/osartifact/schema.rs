@@ -39,9 +39,13 @@ pub(super) fn volumes(generator: &mut SchemaGenerator) -> Schema {
 
 /// Returns the schema of a disk size.
 pub(super) fn disk_size(_: &mut SchemaGenerator) -> Schema {
-    let message = "diskSize is not a size; write a whole number with M, G, T, Mi, Gi or Ti, for \
+    let message = "diskSize is not a size; write a number with M, G, T, Mi, Gi or Ti, for \
         example \"16Gi\"";
-    text(32, "^([1-9][0-9]*([MGT]i?)?)?$", message)
+    text(
+        32,
+        "^((0[.][0-9]+|[1-9][0-9]*([.][0-9]+)?)( ?[MGTmgt][Ii]?[Bb]?)?)?$",
+        message,
+    )
 }
 
 /// Returns the schema of a file name without extension.

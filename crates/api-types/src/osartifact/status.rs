@@ -20,7 +20,7 @@ pub struct OSArtifactStatus {
     /// The current state, or the cause of a failure followed by what to do.
     pub message: Option<String>,
 
-    /// Problems that do not fail the build, such as a default password in a disk image.
+    /// Problems that do not fail the build, such as a disk that is too small.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<BuildWarning>,
 
@@ -97,6 +97,10 @@ pub enum ArtifactPhase {
     Ready,
     /// The build or an exporter failed.
     Error,
+    /// A value from a newer version of this operator.
+    #[serde(other)]
+    #[schemars(skip)]
+    Unknown,
 }
 
 /// A problem that does not fail the build.
@@ -113,16 +117,17 @@ pub struct BuildWarning {
 /// The kind of a warning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum WarningReason {
-    /// Disk images are built without a cloud config, so they have a well-known password.
+    /// An earlier version has built disk images with a well-known password. No build sets this now.
     DefaultPassword,
     /// The disk images must be enlarged before their first boot.
     DiskTooSmall,
-    /// An input, such as a build argument or the cloud config, is probably not as intended.
-    SuspiciousInput,
     /// spec.volume was edited after the claim was bound.
     ClaimNotUpdated,
     /// The image of the previous build was used again, so it has no newer packages.
     ImageReused,
+    /// An input, such as a build argument or the cloud config, is probably not as intended.
+    #[serde(other)]
+    SuspiciousInput,
 }
 
 /// One step of a build.
@@ -183,11 +188,12 @@ pub struct ExporterStatus {
 /// The state of an exporter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ExporterPhase {
-    /// The Job is running, or is about to be created.
-    #[default]
-    Running,
     /// The Job is complete.
     Succeeded,
     /// The Job has failed.
     Failed,
+    /// The Job is running, or is about to be created.
+    #[default]
+    #[serde(other)]
+    Running,
 }

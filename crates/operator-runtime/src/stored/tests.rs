@@ -111,6 +111,8 @@ fn message_names_missing_field_and_is_short() {
         "missing field `command` at line 1 column 9",
     );
     assert!(missing.starts_with("spec.command is missing"), "{missing}");
+    let status = message("nodeop", "status.scope", "invalid type");
+    assert!(status.contains("Install the version"), "{status}");
     let long = format!("spec.{}", "ä".repeat(100_000));
     assert!(message("nodeop", &long, "invalid type: map, expected i64").len() < 1000);
 }

@@ -2,19 +2,24 @@
 
 use std::fmt::Debug;
 
+use k8s_openapi::api::admissionregistration::v1::{
+    MutatingWebhookConfiguration, ValidatingWebhookConfiguration,
+};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{
     self as core, Namespace, Node, NodeCondition, PersistentVolume, PersistentVolumeClaim, Pod,
+    PodSpec, Service,
 };
 use k8s_openapi::api::events::v1 as events;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::api::DynamicObject;
 use kube::core::PartialObjectMeta;
 use kube::{Resource, ResourceExt as _};
+use serde::Deserialize;
 
 use super::decode::Untrusted;
 use super::fields::{Fields, fields};
@@ -44,7 +49,7 @@ impl Untrusted for Pod {
             "nodeName", "restartPolicy", "activeDeadlineSeconds", "terminationGracePeriodSeconds",
             "nodeSelector", "tolerations", "priorityClassName",
             "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution"}},
-            "volumes": {"name", "emptyDir", "persistentVolumeClaim"},
+            "volumes": {"name", "emptyDir", "hostPath", "persistentVolumeClaim"},
             "initContainers": CONTAINER,
             "containers": CONTAINER,
         },
@@ -60,6 +65,28 @@ impl Untrusted for Pod {
     fn assume_least_safe(&mut self, _reason: &str) {
         self.status.get_or_insert_default().phase = Some("Running".to_owned());
     }
+}
+
+/// A Pod of which only the volume mounts are read. A [`Pod`] omits them, because the hundreds of
+/// mounts of a CI pipeline would make it unreadable.
+#[derive(Clone, Debug, Deserialize, Resource)]
+#[resource(inherit = Pod)]
+pub struct PodMounts {
+    /// The identity of the Pod.
+    pub metadata: ObjectMeta,
+    /// The containers of the Pod. A placeholder has none.
+    pub spec: Option<PodSpec>,
+}
+
+const MOUNTS: Fields = fields! {
+    "name", "restartPolicy", "volumeMounts": {"name", "mountPath", "readOnly"},
+};
+
+impl Untrusted for PodMounts {
+    const FIELDS: Fields = fields! {
+        "metadata": SHORT_METADATA,
+        "spec": {"initContainers": MOUNTS, "containers": MOUNTS},
+    };
 }
 
 /// A placeholder has no conditions, so an unreadable Job counts as unfinished.
@@ -85,7 +112,7 @@ impl Untrusted for Node {
             },
         },
         "spec": {"unschedulable", "taints", "providerID"},
-        "status": {"conditions": CONDITION, "nodeInfo"},
+        "status": {"conditions": CONDITION, "nodeInfo", "allocatable"},
     };
     /// Generous, because one unreadable Node stops all work on the control plane.
     const MAX_BYTES: Option<usize> = Some(512 << 10);
@@ -130,7 +157,7 @@ impl Untrusted for PodDisruptionBudget {
 impl Untrusted for PersistentVolume {
     const FIELDS: Fields = fields! {
         "metadata": SHORT_METADATA,
-        "spec": {"claimRef": {"namespace", "name"}, "nodeAffinity", "accessModes"},
+        "spec": {"claimRef": {"namespace", "name"}, "nodeAffinity", "accessModes", "hostPath"},
     };
 }
 
@@ -145,6 +172,24 @@ impl Untrusted for VolumeAttachment {
         "spec": {"attacher", "nodeName", "source": {"persistentVolumeName"}},
         "status": {"attached"},
     };
+}
+
+impl Untrusted for Service {
+    const FIELDS: Fields = fields! {"metadata": SHORT_METADATA, "spec": {"selector"}};
+}
+
+/// Which Services the webhooks call, and what happens if that fails.
+const WEBHOOKS: Fields = fields! {
+    "metadata": SHORT_METADATA,
+    "webhooks": {"failurePolicy", "clientConfig": {"service": {"namespace", "name"}}},
+};
+
+impl Untrusted for MutatingWebhookConfiguration {
+    const FIELDS: Fields = WEBHOOKS;
+}
+
+impl Untrusted for ValidatingWebhookConfiguration {
+    const FIELDS: Fields = WEBHOOKS;
 }
 
 impl Untrusted for core::Event {
@@ -197,6 +242,7 @@ const WORKLOAD: Fields = fields! {
             "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution"}},
         }},
     },
+    "status": {"readyReplicas"},
 };
 
 impl Untrusted for ReplicaSet {

@@ -210,7 +210,7 @@
 - case: an unknown phase
   spec: {command: ["true"]}
   status: {phase: Sleeping}
-  rejected: 'supported values: "Pending", "Running", "Completed", "Failed"'
+  rejected: 'supported values: "Pending", "Completed", "Failed", "Running"'
 
 - case: everything may change before the start
   spec: {command: ["true"], cordon: false, preflight: {command: [a]}}

@@ -11,7 +11,8 @@
     upgradeRecovery: true
     force: true
     allow: [NoKubernetes, OtherKubernetes, OtherDistribution, KubernetesDowngrade, KubernetesSkew, ImageDiskFull,
-      OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade, UnconfirmedBoot, MissingComponent]
+      OtherModel, NoFips, OlderImage, LostKernelArguments, Downgrade, UnconfirmedBoot, MissingComponent,
+      KubernetesUpgrade]
     debug: true
     excludePaths: [/etc/custom, /opt/vendor]
     uncordonOnFailure: true
@@ -202,5 +203,8 @@
   spec: {image: "kairos:v1", rollbackOnFailure: true}
   edit: {maxFailures: 1}
   rejected: rollbackOnFailure needs an upgrade that stops at its first failure
+- case: an upgrade that does not stop, as the Go operator stores it
+  spec: {image: "kairos:v1", stopOnFailure: false}
+  edit: {concurrency: 2}
 - case: a failure threshold without a rollback
   spec: {image: "kairos:v1", rollbackOnFailure: false, maxFailures: 1}

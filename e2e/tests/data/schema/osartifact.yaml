@@ -112,10 +112,10 @@
 - case: a disk size in MiB
   spec: {imageName: "kairos:v1", diskSize: "16000"}
 - case: a disk size with a unit
-  spec: {imageName: "kairos:v1", diskSize: 10G}
+  spec: {imageName: "kairos:v1", diskSize: 10.5 GiB}
 - case: an invalid disk size
   spec: {imageName: "kairos:v1", diskSize: large}
-  rejected: diskSize is not a size; write a whole number with M, G, T, Mi, Gi or Ti
+  rejected: diskSize is not a size; write a number with M, G, T, Mi, Gi or Ti
 - case: a disk size that would end the shell's quotes
   spec: {imageName: "kairos:v1", diskSize: "1'; reboot '"}
   rejected: diskSize is not a size

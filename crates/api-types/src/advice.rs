@@ -2,15 +2,17 @@
 //!
 //! The functions advise at the time of the failure, unless its cause names a next step, as the node
 //! agent does. Once the node has fallen back, come back or been rolled back, the [`NextStep`] of
-//! [`FailedNode::assess`](super::FailedNode::assess) replaces their advice.
+//! [`FailedNode::assess`](crate::nodeop::FailedNode::assess) replaces their advice.
 
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 
-use super::{FallbackPhase, NextStep, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
 use crate::Purpose;
 use crate::agent::{NodeRole, UpgradeCode, WatchdogBlocker, code_of};
 use crate::detection::uses_trusted_boot;
+use crate::nodeop::{
+    FallbackPhase, NextStep, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
+};
 
 /// The next step after a rollback that has not helped. The previous image takes back only the files
 /// that Kairos has copied from the failed one.
@@ -25,7 +27,7 @@ pub fn for_failure(
     reason: NodeReason,
 ) -> Option<&'static str> {
     Some(match (entry.state?, reason) {
-        (NodeState::NotRebooted, NodeReason::RebootTimedOut) => {
+        (NodeState::NotRebooted, NodeReason::RebootTimedOut) if !purpose.boots_new_image() => {
             "Reboot it yourself while it is drained."
         }
         (NodeState::NotRebooted, NodeReason::ControlPlaneNotReady) => {
@@ -39,6 +41,7 @@ pub fn for_failure(
         }
         (_, NodeReason::VerifyFailed) if purpose.is_rollback() => CHECK_PERSISTENT_FILES,
         (_, NodeReason::VerifyFailed) => "Repair the node or roll back the change.",
+        (_, NodeReason::NewTaintOrLostDevice) => "If the OS is the cause, fix spec.image.",
         (_, NodeReason::DrainForbidden) => {
             "Relax that PDB or option, add a replica, or delete the Pod."
         }
@@ -47,7 +50,7 @@ pub fn for_failure(
         (_, NodeReason::NodeReplaced) if entry.step == Some(NodeStep::Draining) => {
             "Nothing ran there, and a retry continues with the remaining nodes."
         }
-        (_, NodeReason::JobDeleted | NodeReason::NodeReplaced) => {
+        (_, NodeReason::JobDeleted | NodeReason::NodeReplaced) if !entry.internal.is_undone => {
             "Check on the machine whether the command ran."
         }
         _ => return None,
@@ -90,7 +93,7 @@ pub fn for_down_node(purpose: Purpose, node: &Node, entry: &NodeStatus) -> Optio
 fn describe_fallback(node: &Node, entry: &NodeStatus) -> String {
     let report = entry.report.as_deref().unwrap_or_default();
     let blocker = code_of::<WatchdogBlocker>(report);
-    let select = if uses_trusted_boot(node) {
+    let select = if uses_trusted_boot(node) || blocker == Some(WatchdogBlocker::TrustedBoot) {
         "kairos-agent bootentry --select fallback"
     } else {
         "grub2-editenv /oem/grubenv set next_entry=fallback"
@@ -129,8 +132,8 @@ impl NextStep {
             Self::Retry | Self::FollowCause | Self::Wait => None,
             Self::SetWorkingImage => Some("Set spec.image to a working image.".to_owned()),
             Self::CheckPlacement => Some(
-                "A Pod that has moved may only need a node selector. Otherwise, set spec.image to \
-                 a working image."
+                "Read the Pod's log or Events. Unless it has failed only because it has moved, set \
+                 spec.image to a working image."
                     .to_owned(),
             ),
             Self::CheckRegistry => Some(
