@@ -9,7 +9,7 @@
 //! | `image_files` | gives the previous image its files in persistent directories back |
 //! | `last_upgrade` | records what the last upgrade has left in the slots |
 //! | `datastore` | decides whether the previous image can read the node's datastore |
-//! | `passive_boot` | finds the extensions and kernel arguments that the previous image lacks |
+//! | `passive_boot` | gives the previous image the extensions of the running system |
 //! | `trusted_boot`, `pe` | decide whether a node with Trusted Boot can start a signed file |
 //! | `files`, `commands`, `log` | write files, find the node's commands, and write log lines |
 
@@ -25,4 +25,6 @@ pub(crate) mod notes;
 pub(crate) mod passive_boot;
 pub(crate) mod pe;
 pub mod plan;
+#[cfg(test)]
+mod sample_tests;
 pub(crate) mod trusted_boot;

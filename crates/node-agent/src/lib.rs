@@ -44,6 +44,8 @@ pub enum Step {
     Image(image::ImageArgs),
     /// Runs one step of an upgrade to the image of this container.
     Upgrade(upgrade::UpgradeArgs),
+    /// Cancels an upgrade before its reboot, so that the host boots its running system again.
+    Cancel(upgrade::cancel::CancelArgs),
     /// Runs one step of a rollback to the passive image of the host.
     Rollback(rollback::RollbackArgs),
     /// Runs one step of the fallback for a NodeOp's change.
@@ -72,6 +74,7 @@ pub fn main() -> anyhow::Result<ExitCode> {
         Step::Boot(args) => container::run(|_| boot::run(args)),
         Step::Image(args) => container::run(|_| image::check(args)),
         Step::Upgrade(args) => container::run(|container| upgrade::run(args, container)),
+        Step::Cancel(args) => container::run(|container| upgrade::cancel::run(args, container)),
         Step::Rollback(args) => container::run(|container| rollback::run(args, container)),
         Step::Configuration(args) => {
             container::run(|container| configuration::run(args, container))

@@ -333,4 +333,9 @@ mod tests {
             "a".repeat(61)
         );
     }
+
+    #[test]
+    fn samples_survive() {
+        contracts::samples::check::<LastDetection>("detected");
+    }
 }

@@ -6,18 +6,21 @@
 //! | --- | --- |
 //! | [`rules`] | decides, without I/O. The cluster model runs the same code |
 //! | `guard` | observes the node, and performs the actions |
-//! | `cluster` | reads the Node, and checks the gateway |
+//! | `cluster` | reads the Node |
+//! | `gateway` | checks whether a default route leads anywhere |
 //! | `fallback` | checks and selects the previous image, with GRUB or systemd-boot |
 //! | `machine` | the uptime, SIGTERM, syncs and the reset, which tests replace |
 
 mod cluster;
 mod fallback;
+mod gateway;
 mod guard;
 mod machine;
 pub mod rules;
 
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::mem;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -34,6 +37,9 @@ use rules::{POLL_SECONDS, Watchdog};
 
 /// Timeout of each command and each disk write. It is generous, because the node may be overloaded.
 const TIMEOUT: Duration = Duration::from_mins(2);
+/// The most that one poll counts for. The clock of a virtual machine may include a pause of hours,
+/// after which every timeout would expire before the node has found its cluster again.
+const MAX_POLL_SECONDS: u64 = 120;
 
 /// The subcommands of `watchdog`.
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -110,12 +116,17 @@ pub fn boot(environment: &Environment<'_>) -> anyhow::Result<()> {
 pub fn watch(environment: &Environment<'_>) -> anyhow::Result<()> {
     let machine = environment.machine;
     let guard = Guard::new(environment)?;
-    let mut watchdog = Watchdog::new(guard.start(), guard.timeouts(), machine.uptime());
+    let subject = guard.start();
+    let mut uptime = machine.uptime();
+    let mut now = uptime;
+    let mut watchdog = Watchdog::new(subject, guard.timeouts(), now);
     let mut is_stopping = false;
     let mut last_error = String::new();
     loop {
         let observation = guard.observe(is_stopping);
-        for action in watchdog.step(observation, machine.uptime()) {
+        let previous = mem::replace(&mut uptime, machine.uptime());
+        now += uptime.saturating_sub(previous).min(MAX_POLL_SECONDS);
+        for action in watchdog.step(observation, now) {
             match guard.perform(action) {
                 Ok(ControlFlow::Continue(())) => {}
                 Ok(ControlFlow::Break(())) => return Ok(()),

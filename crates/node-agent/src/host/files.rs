@@ -1,4 +1,4 @@
-//! Writes, removes and syncs files on the node.
+//! Reads, writes, removes and syncs files on the node.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -7,6 +7,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use kairos_host::timeout::{SYNC_TIMEOUT, within};
+use serde::de::DeserializeOwned;
 
 /// The partition with the cloud configs, relative to the node's root.
 pub(crate) const OEM: &str = "oem";
@@ -35,6 +36,14 @@ fn write_with_mode(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     };
     // Otherwise, the part that has fitted would keep the partition full.
     write().inspect_err(|_| drop(fs::remove_file(&unfinished)))
+}
+
+/// Returns `None` if the file is missing. Fails if it exists, but cannot be read or parsed.
+pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        json => Ok(Some(serde_json::from_slice(&json?)?)),
+    }
 }
 
 /// Removes a file, unless it is missing.

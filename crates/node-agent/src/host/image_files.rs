@@ -5,9 +5,12 @@
 //! v2 has a bad drop-in for the kubelet. The node falls back to v1, but the drop-in stays, and so
 //! the node is still lost.
 //!
-//! When an upgrade writes v2, [`ImageFiles::save`] therefore lists the files that Kairos is going
+//! Before an upgrade writes v2, [`ImageFiles::save`] therefore lists the files that Kairos is going
 //! to add or replace, and saves the node's versions. In each boot of v1, a hook runs a copy of the
 //! node agent, and [`ImageFiles::restore`] undoes that list.
+//!
+//! The write may fail, and the power may fail just after it. So the new list stays beside that of
+//! the last upgrade until [`ImageFiles::commit`], and each applies only to its own previous image.
 //!
 //! What must stay true:
 //!
@@ -19,17 +22,20 @@
 //! A saved file is a hard link. rsync replaces a file instead of writing into it, so the link keeps
 //! the old content, owner, mode, extended attributes and time, and needs no further space.
 
+mod shipped;
+
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read as _};
+use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use api_types::agent::IMAGE_FILES_DIRECTORY as DIRECTORY;
 use kairos_host::boot::{Boot, BootState};
+use kairos_host::boot_loader::systemd_boot::SystemdBoot;
 use kairos_host::boot_loader::{BootLoader, ImageId, Slot, grub};
 use kairos_host::root::HostRoot;
 use ring::digest::{Context, SHA256};
@@ -39,14 +45,17 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
-use walkdir::WalkDir;
 
-use crate::host::files::{unless_missing, write_atomically};
+use crate::host::files::{read_json, unless_missing, write_atomically};
 use crate::host::hooks;
 use crate::host::log::log;
+use shipped::ShippedFile;
+pub(crate) use shipped::Source;
 
 /// Where Kairos keeps the persistent directories, such as `etc-systemd.bind`.
 pub(super) const STATE: &str = "usr/local/.state";
+/// Takes the place of [`DIRECTORY`] once the image is written.
+const NEXT_DIRECTORY: &str = "/usr/local/.kairos/image-files.next";
 const LIST: &str = "list.json";
 /// The node's versions, with the same paths as in [`STATE`].
 const SAVED: &str = "saved";
@@ -77,7 +86,7 @@ struct ImageFile {
     before: Before,
 }
 
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Content {
     Sha256(Vec<u8>),
     Symlink(Vec<u8>),
@@ -92,8 +101,10 @@ enum Before {
 }
 
 /// The files that a node keeps for its previous image.
+#[derive(Clone, Copy)]
 pub(crate) struct ImageFiles<'a> {
     host: &'a HostRoot,
+    directory: &'static str,
     /// Tests cut the power or fill the disk here.
     before_write: &'a dyn Fn() -> io::Result<()>,
 }
@@ -102,12 +113,21 @@ impl<'a> ImageFiles<'a> {
     pub(crate) fn new(host: &'a HostRoot) -> Self {
         Self {
             host,
+            directory: DIRECTORY,
             before_write: &|| Ok(()),
         }
     }
 
+    /// Returns the files for an image that may not be written yet.
+    fn next(&self) -> Self {
+        Self {
+            directory: NEXT_DIRECTORY,
+            ..*self
+        }
+    }
+
     fn path(&self, name: &str) -> PathBuf {
-        self.host.join(DIRECTORY).join(name)
+        self.host.join(self.directory).join(name)
     }
 
     fn write<T, E>(&self, write: impl FnOnce() -> Result<T, E>) -> io::Result<T>
@@ -118,77 +138,100 @@ impl<'a> ImageFiles<'a> {
         Ok(write()?)
     }
 
-    /// Replaces the list with one for the image at `image`, and installs the hook with a copy of
-    /// the binary `agent`. Returns each directory that is left out, with the cause.
+    /// Makes a list for the new system, and installs the hook with a copy of the binary `agent`.
+    /// `passive` is the image that the passive slot is going to hold. Returns each directory that
+    /// is left out, with the cause.
     pub(crate) fn save(
         &self,
-        image: &Path,
+        source: Source<'_>,
         agent: &Path,
         passive: ImageId,
     ) -> anyhow::Result<Vec<String>> {
-        let directory = self.host.join(DIRECTORY);
-        hooks::remove(self.host, HOOK);
-        // The list goes first and comes last, so that it never names a missing copy.
-        self.write(|| unless_missing(fs::remove_file(self.path(LIST))))?;
-        self.write(|| unless_missing(fs::remove_dir_all(&directory)))?;
+        let next = self.next();
+        next.remove()?;
         let persistent = persistent_directories(self.host);
         if persistent.is_empty() {
             return Ok(Vec::new());
         }
+        let roots: Vec<&Path> = persistent
+            .values()
+            .map(|mount_point| Path::new(mount_point.trim_start_matches('/')))
+            .collect();
+        let shipped = source.read(&roots)?;
+        let directory = self.host.join(NEXT_DIRECTORY);
         self.write(|| fs::create_dir_all(directory.parent().unwrap_or(&directory)))?;
         self.write(|| DirBuilder::new().mode(0o700).create(&directory))?;
         let mut files = Vec::new();
         let mut left_out = Vec::new();
-        for (name, mount_point) in persistent {
-            let source = image.join(mount_point.trim_start_matches('/'));
-            match self.save_directory(&source, &name) {
+        for ((name, mount_point), root) in persistent.iter().zip(roots) {
+            let in_directory = shipped.range(root.to_owned()..).map_while(|(path, file)| {
+                Some((Path::new(name).join(path.strip_prefix(root).ok()?), file))
+            });
+            match next.save_directory(in_directory) {
                 Ok(found) => files.extend(found),
                 Err(error) => {
                     left_out.push(format!("{mount_point} ({error:#})"));
-                    drop(fs::remove_dir_all(self.path(SAVED).join(&name)));
-                    drop(fs::remove_dir_all(self.path(REJECTED).join(&name)));
+                    drop(fs::remove_dir_all(next.path(SAVED).join(name)));
+                    drop(fs::remove_dir_all(next.path(REJECTED).join(name)));
                 }
             }
         }
-        if !files.is_empty() {
-            let passive = passive.0;
-            let list = serde_json::to_vec(&List { passive, files })?;
-            self.write(|| fs::copy(agent, self.path(AGENT)))?;
-            self.write(|| write_atomically(&self.path(LIST), &list))?;
+        let needs_hook = !files.is_empty();
+        let passive = passive.0;
+        let list = serde_json::to_vec(&List { passive, files })?;
+        if needs_hook {
+            self.write(|| fs::copy(agent, next.path(AGENT)))?;
+        }
+        self.write(|| write_atomically(&next.path(LIST), &list))?;
+        if needs_hook {
             self.write(|| hooks::install(self.host, HOOK, &hook()))?;
         }
         Ok(left_out)
     }
 
-    /// Lists and saves what Kairos changes when it copies `source` to the directory `name`.
-    fn save_directory(&self, source: &Path, name: &str) -> anyhow::Result<Vec<ImageFile>> {
-        let mut files = Vec::new();
-        if !source.is_dir() {
-            return Ok(files);
+    /// Lets the list of [`Self::save`] replace the earlier one, if it was made for `passive`, the
+    /// image that the passive slot holds now.
+    pub(crate) fn commit(&self, passive: Option<ImageId>) -> anyhow::Result<()> {
+        let Some(list) = self.next().list_for(passive)? else {
+            return Ok(());
+        };
+        self.remove()?;
+        if list.files.is_empty() {
+            hooks::remove(self.host, HOOK);
+            return Ok(self.next().remove()?);
         }
+        let [next, directory] = [NEXT_DIRECTORY, DIRECTORY].map(|path| self.host.join(path));
+        Ok(self.write(|| fs::rename(next, directory))?)
+    }
+
+    /// The list goes first, so that it never names a missing copy.
+    fn remove(&self) -> io::Result<()> {
+        self.write(|| unless_missing(fs::remove_file(self.path(LIST))))?;
+        self.write(|| unless_missing(fs::remove_dir_all(self.host.join(self.directory))))
+    }
+
+    /// Lists and saves what Kairos changes when it copies these files to their paths in [`STATE`].
+    fn save_directory<'f>(
+        &self,
+        shipped: impl Iterator<Item = (PathBuf, &'f ShippedFile)>,
+    ) -> anyhow::Result<Vec<ImageFile>> {
+        let mut files = Vec::new();
         let mut bytes = 0;
-        for entry in WalkDir::new(source).min_depth(1) {
-            let entry = entry?;
-            let new = entry.metadata()?;
-            if !new.is_file() && !new.is_symlink() {
-                continue;
-            }
-            let path = Path::new(name).join(entry.path().strip_prefix(source)?);
+        for (path, new) in shipped {
             let old = NodeFile::find(self.host, &path)?;
-            if old.as_ref().is_some_and(|old| old.survives(&new)) {
+            if old.as_ref().is_some_and(|old| old.survives(new)) {
                 continue;
             }
-            let content = read_content(CWD, entry.path().as_os_str())?;
             if let Some(old) = &old
-                && old.size() == new.len()
-                && (new.is_symlink() || old.access() == (new.mode(), new.uid(), new.gid()))
-                && old.content()? == content
+                && old.size() == new.size
+                && (new.is_symlink() || old.access() == new.access)
+                && old.content()? == new.content
             {
                 continue;
             }
             // The node keeps its own version until a restore, and the image's version after it.
             let old_bytes = old.as_ref().map_or(0, NodeFile::size);
-            bytes += new.len().max(old_bytes).max(MIN_FILE_BYTES);
+            bytes += new.size.max(old_bytes).max(MIN_FILE_BYTES);
             ensure!(bytes <= MAX_BYTES, "more than 64 MB");
 
             // The disk may be full by the time of the restore.
@@ -200,8 +243,8 @@ impl<'a> ImageFiles<'a> {
             }
             files.push(ImageFile {
                 path: path.into(),
-                content,
-                modified: new.mtime(),
+                content: new.content.clone(),
+                modified: new.modified,
                 before: old.map_or(Before::Nothing, |_| Before::Saved),
             });
         }
@@ -212,25 +255,34 @@ impl<'a> ImageFiles<'a> {
         self.write(|| fs::create_dir_all(file.parent().unwrap_or(file)))
     }
 
-    /// Returns the list, if it was made for this previous image.
-    fn list_for(&self, passive: Option<ImageId>) -> Option<List> {
-        let list: List = serde_json::from_slice(&fs::read(self.path(LIST)).ok()?).ok()?;
-        (list.passive == passive?.0).then_some(list)
+    /// Returns the list, if it was made for this previous image. Fails if it cannot be read.
+    fn list_for(&self, passive: Option<ImageId>) -> anyhow::Result<Option<List>> {
+        let list: Option<List> = read_json(&self.path(LIST))
+            .with_context(|| format!("failed to read {}/{LIST}", self.directory))?;
+        Ok(list.filter(|list| passive.is_some_and(|passive| list.passive == passive.0)))
     }
 
     /// Takes the listed files back, if the node has booted the image that the list was made for.
     /// A file that cannot be restored does not stop the others.
     pub(crate) fn restore(&self) -> anyhow::Result<()> {
-        if Boot::read(self.host)?.state != BootState::Passive {
+        let boot = Boot::read(self.host)?;
+        if boot.state != BootState::Passive {
             return Ok(());
         }
-        let list = self.list_for(grub::booted_passive_id(self.host));
+        let passive = if boot.is_trusted() {
+            SystemdBoot::new(self.host).image_id(Slot::Passive)
+        } else {
+            grub::booted_passive_id(self.host)
+        };
         let mut result = Ok(());
-        for file in list.iter().flat_map(|list| &list.files) {
-            let restored = self.restore_file(file);
-            let restored =
-                restored.with_context(|| format!("failed to restore {}", file.path.display()));
-            result = result.and(restored);
+        for kept in [self.next(), *self] {
+            let list = kept.list_for(passive.clone())?;
+            for file in list.iter().flat_map(|list| &list.files) {
+                let restored = kept
+                    .restore_file(file)
+                    .with_context(|| format!("failed to restore {}", file.path.display()));
+                result = result.and(restored);
+            }
         }
         result
     }
@@ -262,7 +314,16 @@ impl<'a> ImageFiles<'a> {
 
     /// Returns a sentence about the files that the previous image has taken back, if there are any.
     pub(crate) fn describe_restored(&self, loader: &dyn BootLoader) -> Option<String> {
-        let list = self.list_for(loader.image_id(Slot::Passive))?;
+        let passive = loader.image_id(Slot::Passive);
+        [self.next(), *self]
+            .iter()
+            .find_map(|kept| match kept.list_for(passive.clone()) {
+                Ok(list) => kept.describe(&list?),
+                Err(error) => Some(format!("Files of the newer image may remain: {error:#}.")),
+            })
+    }
+
+    fn describe(&self, list: &List) -> Option<String> {
         let rejected = self.path(REJECTED);
         let count = list
             .files
@@ -274,7 +335,7 @@ impl<'a> ImageFiles<'a> {
             1 => "1 file of the newer image was".to_owned(),
             _ => format!("{count} files of the newer image were"),
         };
-        Some(format!("{files} moved to {DIRECTORY}/{REJECTED}."))
+        Some(format!("{files} moved to {}/{REJECTED}.", self.directory))
     }
 }
 
@@ -314,12 +375,12 @@ impl NodeFile {
     }
 
     /// Returns `true` if `rsync --update` keeps this entry, although the image has `new` there.
-    fn survives(&self, new: &fs::Metadata) -> bool {
+    fn survives(&self, new: &ShippedFile) -> bool {
         let modified = self.stat.st_mtime;
         match FileType::from_raw_mode(self.stat.st_mode) {
             FileType::Directory => true,
-            FileType::RegularFile if new.is_file() => {
-                modified > new.mtime() || (modified == new.mtime() && self.size() == new.len())
+            FileType::RegularFile if !new.is_symlink() => {
+                modified > new.modified || (modified == new.modified && self.size() == new.size)
             }
             _ => false,
         }
@@ -340,16 +401,19 @@ fn read_content(parent: impl AsFd, name: &OsStr) -> io::Result<Content> {
         FileType::Symlink => Content::Symlink(readlinkat(parent, name, [])?.into_bytes()),
         FileType::RegularFile => {
             let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-            let mut file = File::from(openat(parent, name, flags, Mode::empty())?);
-            let mut hash = Context::new(&SHA256);
-            let mut buffer = vec![0; 1 << 16];
-            while let length @ 1.. = file.read(&mut buffer)? {
-                hash.update(&buffer[..length]);
-            }
-            Content::Sha256(hash.finish().as_ref().to_vec())
+            hash(File::from(openat(parent, name, flags, Mode::empty())?))?
         }
         _ => Content::Other,
     })
+}
+
+fn hash(mut file: impl Read) -> io::Result<Content> {
+    let mut hash = Context::new(&SHA256);
+    let mut buffer = vec![0; 1 << 16];
+    while let length @ 1.. = file.read(&mut buffer)? {
+        hash.update(&buffer[..length]);
+    }
+    Ok(Content::Sha256(hash.finish().as_ref().to_vec()))
 }
 
 /// Returns the mount point of each directory in [`STATE`], by its name. Leaves out `/var`, where an
@@ -381,9 +445,10 @@ name: Files of the previous image
 stages:
   initramfs.before:
     - name: Take back the files of the newer image
-      if: test -e /run/cos/passive_mode && test -e {DIRECTORY}/{LIST}
+      if: test -e /run/cos/passive_mode
       commands:
-        - {DIRECTORY}/{AGENT} restore-files
+        - test ! -e {NEXT_DIRECTORY}/{AGENT} || {NEXT_DIRECTORY}/{AGENT} restore-files
+        - test ! -e {DIRECTORY}/{AGENT} || {DIRECTORY}/{AGENT} restore-files
 "
     )
 }

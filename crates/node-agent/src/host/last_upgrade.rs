@@ -20,7 +20,7 @@ use kairos_host::root::HostRoot;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::host::files::write_atomically;
+use crate::host::files::{read_json, write_atomically};
 
 /// The directory of the note, on the persistent partition.
 const DIRECTORY: &str = "usr/local/.kairos";
@@ -42,10 +42,16 @@ pub(crate) struct LastUpgrade {
     pub build: String,
     pub previous: PreviousImage,
     /// Whether the two slots have different minor versions of Kubernetes. A retry that writes no
-    /// slot cannot see that, because the node already runs the new one.
+    /// slot cannot see that, because the node already runs the new one. Format 1 has not noted
+    /// this, and a fallback to an older minor version could damage the datastore.
+    #[serde(default = "may_change_kubernetes")]
     pub changes_kubernetes: bool,
     /// Hashes of the IDs of the active and the passive image.
     slots: [Option<Vec<u8>>; 2],
+}
+
+fn may_change_kubernetes() -> bool {
+    true
 }
 
 impl LastUpgrade {
@@ -66,9 +72,9 @@ impl LastUpgrade {
         }
     }
 
-    /// Returns the note on the node, if it has a readable one.
-    pub(crate) fn read(host: &HostRoot) -> Option<Self> {
-        serde_json::from_slice(&fs::read(host.join(FILE)).ok()?).ok()
+    /// Returns `None` if the node has no note. Fails if it has one that cannot be read.
+    pub(crate) fn read(host: &HostRoot) -> anyhow::Result<Option<Self>> {
+        read_json(&host.join(FILE)).with_context(|| format!("failed to read /{FILE}"))
     }
 
     /// Returns `true` if both slots still hold what the note describes.
@@ -92,14 +98,15 @@ impl LastUpgrade {
 }
 
 /// Returns the state of the previous image, if the node still has the image that was installed for
-/// this request. Returns `None` if it has another image, or no readable note.
+/// this request. Returns `None` if it has another image, or no note.
 pub(crate) fn previous_image(
     host: &HostRoot,
     loader: &dyn BootLoader,
     request: &str,
-) -> Option<PreviousImage> {
-    let note = LastUpgrade::read(host)?;
-    (note.request == request && note.is_current(loader)).then_some(note.previous)
+) -> anyhow::Result<Option<PreviousImage>> {
+    Ok(LastUpgrade::read(host)?
+        .filter(|note| note.request == request && note.is_current(loader))
+        .map(|note| note.previous))
 }
 
 fn slots(loader: &dyn BootLoader) -> [Option<Vec<u8>>; 2] {

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use api_types::agent::CONFIGURATION_DIRECTORY;
 use kairos_host::root::HostRoot;
-use strum::{Display, EnumString};
+use strum::{Display, EnumIter, EnumString};
 
 use crate::host::files::unless_missing;
 
@@ -27,7 +27,7 @@ pub(crate) const GATEWAY_REPORT: &str = "/run/rollback-watchdog/network";
 const MAX_QUOTED_CHARACTERS: usize = 200;
 
 /// A note. Its file has this name in kebab case.
-#[derive(Clone, Copy, Debug, Display)]
+#[derive(Clone, Copy, Debug, Display, EnumIter)]
 #[strum(serialize_all = "kebab-case")]
 pub(crate) enum Note {
     /// The IDs of the boots that count against the change, one per line. For a NodeOp, the first is
@@ -35,6 +35,8 @@ pub(crate) enum Note {
     Boots,
     /// The [`Verification`] of an image, once the node has joined with it.
     Verification,
+    /// The UID of a Node that has replaced the one of the trial, and that the operator has claimed.
+    NodeUid,
     /// The version of the previous image.
     PreviousVersion,
     /// The [`Probe`](super::plan::Probe) of a NodeOp, for further Pods of its Job.
@@ -52,7 +54,7 @@ pub(crate) enum Note {
 }
 
 /// Whether the operator has verified a node that has joined with a new image.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter, EnumString)]
 #[strum(serialize_all = "lowercase")]
 pub enum Verification {
     /// The Node has the annotation `pending-verification`.
@@ -62,19 +64,23 @@ pub enum Verification {
 }
 
 /// Whether a node that needs a gateway reaches one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter, EnumString)]
 #[strum(serialize_all = "lowercase")]
 pub enum Gateway {
-    /// One of its default gateways answers.
+    /// One of its default gateways answers. Format 1 has the second word of each variant.
+    #[strum(to_string = "reachable", serialize = "joined")]
     Reachable,
     /// It has no default gateway, or none answers.
+    #[strum(to_string = "lost", serialize = "unknown")]
     Lost,
 }
 
 impl Gateway {
-    /// Returns `None` if no watchdog has reported in this boot.
-    pub(crate) fn reported(host: &HostRoot) -> Option<Self> {
-        host.read_text(GATEWAY_REPORT).ok()??.trim().parse().ok()
+    /// Returns `None` if no watchdog has reported in this boot. Fails for an unreadable report.
+    pub(crate) fn reported(host: &HostRoot) -> anyhow::Result<Option<Self>> {
+        let report = host.read_text(GATEWAY_REPORT)?.unwrap_or_default();
+        let report = Some(report.trim()).filter(|report| !report.is_empty());
+        Ok(report.map(str::parse).transpose()?)
     }
 }
 
@@ -119,6 +125,12 @@ impl<'a> Notes<'a> {
         self.find(note)
             .and_then(|path| self.host.read_text(&path).ok()?)
             .unwrap_or_default()
+    }
+
+    /// Returns `true` if a note exists, but cannot be read.
+    pub(crate) fn is_unreadable(&self, note: Note) -> bool {
+        self.find(note)
+            .is_some_and(|path| !matches!(self.host.read_text(&path), Ok(Some(_))))
     }
 
     /// Like [`Self::read`], shortened and without characters that do not belong in a message.

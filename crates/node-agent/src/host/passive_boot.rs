@@ -1,85 +1,130 @@
-//! Finds what a node has only while it boots its active slot, and so would lack after a fallback.
+//! Gives the passive slot the extensions of the running system.
 //!
 //! Kairos enables extensions and kernel arguments for a slot, not for an image. Suppose that the
 //! firmware of a network card is an extension, enabled with `--active` as in Kairos' guides. An
-//! upgrade moves the working image to the passive slot, where it then boots without a network.
+//! upgrade moves the working image to the passive slot, where it would boot without a network.
+//!
+//! What counts is what the system has loaded. An extension that was enabled since may be meant for
+//! the new image, or may be what breaks it.
 //!
 //! Sources: `pkg/state/steps_shared.go` of immucore, and the `grub.cfg` of kairos-init.
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
 
+use anyhow::Context as _;
+use kairos_host::boot::{Boot, BootState};
 use kairos_host::boot_loader::grub;
 use kairos_host::root::HostRoot;
 
-/// For system and configuration extensions: the subcommand of kairos-agent, and the directory with
-/// one subdirectory of links for each slot.
-const KINDS: [(&str, &str); 2] = [
-    ("sysext", "var/lib/kairos/extensions"),
-    ("confext", "var/lib/kairos/confexts"),
-];
-/// Maximum number of commands in a message.
-const MAX_COMMANDS: usize = 3;
+use crate::host::files::{remove_file, unless_missing};
 
-/// Extensions that the previous image would boot without.
-#[derive(Debug)]
-pub(crate) struct MissingExtensions {
-    pub cause: String,
-    pub next_step: String,
+/// The directories of system and configuration extensions. `/run/KIND` has links to the loaded
+/// ones. `/var/lib/kairos/KIND` has the files, and a directory of links for each slot.
+const KINDS: [&str; 2] = ["extensions", "confexts"];
+
+/// Before an upgrade: enables the loaded extensions for the passive slot, in place of their other
+/// versions and of what was enabled for the image that the slot holds now.
+pub(crate) fn replace_extensions(host: &HostRoot, boot: &Boot) -> anyhow::Result<()> {
+    if boot.state != BootState::Active {
+        return Ok(());
+    }
+    for kind in KINDS {
+        let loaded = loaded(host, kind);
+        for file in &loaded {
+            enable(host, kind, file)?;
+        }
+        let names: BTreeSet<&str> = loaded.iter().map(|file| without_version(file)).collect();
+        let passive = format!("var/lib/kairos/{kind}/passive");
+        for (file, target) in links(host, &passive) {
+            // The links of kairos-agent are absolute.
+            let is_ours = target.starts_with("..");
+            if !loaded.contains(&file) && (is_ours || names.contains(without_version(&file))) {
+                remove_file(&host.join(&passive).join(file))?;
+            }
+        }
+    }
+    Ok(())
 }
 
-/// Returns the extensions that are enabled for the active slot only, if there are any.
-pub(crate) fn missing_extensions(host: &HostRoot) -> Option<MissingExtensions> {
-    let commands: Vec<String> = KINDS
-        .into_iter()
-        .flat_map(|(kind, directory)| {
-            active_only(host, directory).into_iter().map(move |file| {
-                format!("`kairos-agent {kind} enable --passive {}`", pattern(&file))
-            })
-        })
-        .collect();
-    let extensions = match commands.len() {
-        0 => return None,
-        1 => "an extension that is".to_owned(),
-        count => format!("{count} extensions that are"),
-    };
-    let (shown, others) = commands.split_at(commands.len().min(MAX_COMMANDS));
-    let others = others
-        .first()
-        .map_or("", |_| ", and likewise for the others");
-    Some(MissingExtensions {
-        cause: format!(
-            "The previous image would boot without {extensions} enabled for the active slot only."
-        ),
-        next_step: format!("Run {} on the node{others}.", shown.join(" and ")),
-    })
+/// Before a rollback: enables the loaded extensions of which the passive slot has no version. The
+/// node may have been upgraded by hand, or may need an extension that it has got since.
+pub(crate) fn add_extensions(host: &HostRoot, boot: &Boot) -> anyhow::Result<()> {
+    if boot.state != BootState::Active {
+        return Ok(());
+    }
+    for kind in KINDS {
+        let [passive, common] = ["passive", "common"]
+            .map(|slot| enabled(host, &format!("var/lib/kairos/{kind}/{slot}")));
+        let names: BTreeSet<&str> = passive
+            .union(&common)
+            .map(|file| without_version(file))
+            .collect();
+        for file in loaded(host, kind) {
+            if !names.contains(without_version(&file)) {
+                enable(host, kind, &file)?;
+            }
+        }
+    }
+    Ok(())
 }
 
-/// Returns the warnings for an upgrade. Kernel arguments get only this warning, and stop no
-/// rollback, because a user who names the active slot may mean just that.
-pub(crate) fn warnings(host: &HostRoot) -> impl Iterator<Item = String> {
-    let extensions =
-        missing_extensions(host).map(|missing| format!("{} {}", missing.cause, missing.next_step));
-    let arguments = grub::block_with_active_arguments(host).map(|block| {
+/// Returns a warning about kernel arguments for the active slot alone. Kairos overwrites those of
+/// the passive slot in a fallback, so they cannot be copied.
+pub(crate) fn arguments_warning(host: &HostRoot) -> Option<String> {
+    grub::block_with_active_arguments(host).map(|block| {
         format!(
             "The previous image would boot without the kernel arguments in extra_active_cmdline of \
              /{block}. If it needs them, move them to extra_cmdline."
         )
-    });
-    extensions.into_iter().chain(arguments)
+    })
 }
 
-/// Returns the extensions of the active slot of which a passive boot loads no version.
-fn active_only(host: &HostRoot, directory: &str) -> Vec<String> {
-    let [active, passive, common] =
-        ["active", "passive", "common"].map(|slot| enabled(host, &format!("{directory}/{slot}")));
-    let loaded: BTreeSet<&str> = passive
-        .union(&common)
-        .map(|file| without_version(file))
-        .collect();
-    active
+/// Returns the extensions that the running system has loaded for the active slot. If `/run` does
+/// not tell, all of that slot count.
+fn loaded(host: &HostRoot, kind: &str) -> BTreeSet<String> {
+    let active = format!("/var/lib/kairos/{kind}/active");
+    let directory = format!("run/{kind}");
+    if !host.exists(&directory) {
+        return enabled(host, &active);
+    }
+    links(host, &directory)
         .into_iter()
-        .filter(|file| !loaded.contains(without_version(file)))
+        .filter(|(_, target)| target.starts_with(&active))
+        .map(|(file, _)| file)
+        .collect()
+}
+
+/// Enables an extension for the passive slot, unless its file is gone.
+fn enable(host: &HostRoot, kind: &str, file: &str) -> anyhow::Result<()> {
+    let directory = format!("var/lib/kairos/{kind}");
+    let link = format!("{directory}/passive/{file}");
+    let target = [file.to_owned(), format!("active/{file}")]
+        .into_iter()
+        .find(|target| host.exists(&format!("{directory}/{target}")));
+    match target {
+        Some(target) if !host.exists(&link) => {
+            fs::create_dir_all(host.join(&directory).join("passive"))
+                .and_then(|()| unless_missing(fs::remove_file(host.join(&link))))
+                .and_then(|()| symlink(format!("../{target}"), host.join(&link)))
+                .with_context(|| format!("failed to enable the extension /{link}"))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Returns the name and the target of each symlink in a directory.
+fn links(host: &HostRoot, directory: &str) -> Vec<(String, PathBuf)> {
+    fs::read_dir(host.join(directory))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|link| {
+            let target = fs::read_link(link.path()).ok()?;
+            Some((link.file_name().into_string().ok()?, target))
+        })
         .collect()
 }
 
@@ -104,13 +149,4 @@ fn without_version(file: &str) -> &str {
                 .starts_with(|first: char| first.is_ascii_digit())
         })
         .map_or(file, |(name, _)| name)
-}
-
-/// Returns the argument that selects this file. kairos-agent takes a regular expression, in which
-/// the `+` of a k3s version would not match itself. A dot does, and means nothing to a shell.
-fn pattern(file: &str) -> String {
-    file.replace(
-        |character: char| !character.is_ascii_alphanumeric() && !"-_".contains(character),
-        ".",
-    )
 }

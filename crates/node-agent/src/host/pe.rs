@@ -94,14 +94,19 @@ impl PeFile {
         Some(String::from_utf8_lossy(&content).replace('\0', ""))
     }
 
-    /// Reads the release file of the system in a UKI. Returns `None` if there is none, or if the
-    /// initrd is not a cpio archive compressed with zstd, as AuroraBoot writes it. The file is near
-    /// the start of the archive.
+    /// Returns the system in a UKI, as a cpio archive. Fails unless the initrd is compressed with
+    /// zstd, as AuroraBoot writes it.
     ///
     /// Call this only for a verified UKI, because a crafted archive could use a lot of memory.
+    pub(crate) fn system(&self) -> anyhow::Result<impl Read> {
+        let initrd = self.section(".initrd").context("the UKI has no initrd")?;
+        StreamingDecoder::new(BufReader::new(self.reader(initrd)?))
+            .context("the initrd of the UKI is not compressed with zstd")
+    }
+
+    /// Reads the release file of [`Self::system`], which is near the start of the archive.
     pub(crate) fn release(&self) -> Option<Release> {
-        let initrd = self.reader(self.section(".initrd")?).ok()?;
-        let mut archive = StreamingDecoder::new(BufReader::new(initrd)).ok()?;
+        let mut archive = self.system().ok()?;
         loop {
             let mut file = cpio::NewcReader::new(&mut archive).ok()?;
             if file.entry().is_trailer() {

@@ -16,6 +16,7 @@ use kairos_host::boot_loader::{BootLoader, ImageId, Slot};
 use kairos_host::root::HostRoot;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
+use strum::EnumIter;
 
 use crate::host::files::OEM;
 use crate::host::notes::{IMAGE_DIRECTORY, Note, Notes, spare_directory};
@@ -62,8 +63,10 @@ pub enum Change {
     Image {
         /// What selects the previous image.
         loader: Loader,
-        /// The hash of the new image's ID, in hexadecimal.
-        active: String,
+        /// The hash of the new image's ID, in hexadecimal. `None` in an *unfinished* plan, which an
+        /// upgrade installs before it writes the image, in case the power fails afterwards.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        active: Option<String>,
         /// The same for the previous image.
         passive: String,
         /// The ID of the boot in which it has run, because a retry may leave the same images.
@@ -87,15 +90,19 @@ pub enum Loader {
 }
 
 impl Loader {
-    /// Returns what a plan calls the image in a slot, or `None` if it cannot be read. The ID of a
-    /// UKI has 8 KiB, so this is a hash.
+    /// Returns what a plan calls the image in a slot, or `None` if it cannot be read.
     pub fn image(self, host: &HostRoot, slot: Slot) -> Option<String> {
         let id = match self {
             Self::Grub => Grub::new(host).image_id(slot),
             Self::SystemdBoot => SystemdBoot::new(host).image_id(slot),
         }?;
-        Some(ImageId(digest(&SHA256, &id.0).as_ref().to_vec()).to_string())
+        Some(image_name(&id))
     }
+}
+
+/// Returns what a plan calls an image. The ID of a UKI has 8 KiB, so this is a hash.
+pub(crate) fn image_name(id: &ImageId) -> String {
+    ImageId(digest(&SHA256, &id.0).as_ref().to_vec()).to_string()
 }
 
 /// How long the watchdog waits, in seconds.
@@ -118,9 +125,47 @@ pub struct Probe {
     /// `true` for a control-plane node that has reached a gateway before the change. Such a node
     /// talks to its own API server, so it looks healthy even without a network.
     pub needs_gateway: bool,
+    /// The first kind of uplink that has answered then. `None` means an IPv4 gateway.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uplink: Option<Uplink>,
+    /// The UID of the Node. Without it, any Node of that name counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uid: Option<String>,
+}
+
+/// Where a default route leads. A node needs the kind that it had before the change, or an earlier
+/// one. Router advertisements or a modem would otherwise hide a lost IPv4 address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, EnumIter)]
+#[serde(rename_all = "camelCase")]
+pub enum Uplink {
+    /// A gateway that answers ARP requests.
+    Ipv4Gateway,
+    /// A gateway that answers neighbor solicitations.
+    Ipv6Gateway,
+    /// A link without hardware addresses, such as that of PPP, a modem or a tunnel.
+    PointToPoint,
 }
 
 impl Change {
+    /// Returns the name of the image that the watchdog guards. With an unfinished plan, that is the
+    /// one in the active slot, once the upgrade has moved the previous image to the passive slot.
+    pub(crate) fn new_image(&self, host: &HostRoot) -> Option<String> {
+        let Self::Image {
+            loader,
+            active,
+            passive,
+            ..
+        } = self
+        else {
+            return None;
+        };
+        active.clone().or_else(|| {
+            let found = loader.image(host, Slot::Active)?;
+            let is_written = found != *passive && loader.image(host, Slot::Passive)? == *passive;
+            is_written.then_some(found)
+        })
+    }
+
     /// Returns the notes about this change.
     pub(crate) fn notes<'a>(&self, host: &'a HostRoot) -> Notes<'a> {
         match self {
@@ -160,6 +205,14 @@ impl Plan {
             .with_context(|| format!("/{directory}/{HOOK} has no plan"))
     }
 
+    /// Returns `true` if the armed watchdog checks the gateway, or if that cannot be read.
+    pub(crate) fn needs_gateway(host: &HostRoot) -> bool {
+        match Self::read(host) {
+            Ok(plan) => plan.is_some_and(|plan| plan.probe.needs_gateway),
+            Err(_) => needs_gateway_in_format_1(host).unwrap_or(true),
+        }
+    }
+
     /// Returns the plan with which the watchdog was started in this boot.
     pub(crate) fn read_running(host: &HostRoot) -> anyhow::Result<Self> {
         let json = host.read_text(RUNNING_PLAN)?.unwrap_or_default();
@@ -194,6 +247,7 @@ ConditionPathExists={binary}
 KillMode=mixed
 Restart=on-failure
 StandardOutput=journal+console
+SyslogIdentifier=rollback-watchdog
 ExecStart=/bin/sh -c 'exec {binary} watchdog watch'
 "
         )
@@ -266,4 +320,11 @@ stages:
 {restore}"
         )
     }
+}
+
+/// The hook of format 1 has no plan, but passes the result of the trial to a shell script.
+fn needs_gateway_in_format_1(host: &HostRoot) -> Option<bool> {
+    let hook = host.read_text(&format!("{OEM}/{HOOK}")).ok()??;
+    let (_, arguments) = hook.split_once("/watchdog.sh boot ")?;
+    Some(arguments.contains(" control-plane reached "))
 }

@@ -141,11 +141,13 @@ fn wait_for_other_change(
     container: &Container<'_>,
     host: &HostRoot,
 ) -> Result<(), Failure> {
-    let is_settled = || {
-        guarded_owner(host)
-            .filter(|owner| *owner != args.owner)
-            .and_then(|owner| Marker::read(host, &owner).ok()?)
-            .is_none_or(Marker::is_final)
+    let is_settled = || match guarded_owner(host) {
+        Some(owner) if owner == args.owner => true,
+        Some(owner) => {
+            Marker::read(host, &owner).is_ok_and(|marker| marker.is_none_or(Marker::is_final))
+        }
+        // A hook without a readable plan may guard the change of any NodeOp.
+        None => Plan::read(host).is_ok() || matches!(Marker::read(host, &args.owner), Ok(Some(_))),
     };
     if wait_until(container, OTHER_WATCHDOG_SECONDS, is_settled) {
         return Ok(());
@@ -310,8 +312,11 @@ fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Fa
     let marker = || Marker::read(&host, &args.owner);
     let is_armed = || matches!(marker(), Ok(Some(Marker::Armed)));
     // A failure would end the claim. Without its gateway, the node restores before this wait ends.
-    let may_confirm = (0..=args.seconds / 30)
-        .any(|_| !is_armed() || wait_for_gateway(container, &host) != GatewayCheck::Lost);
+    let has_gateway = || match wait_for_gateway(container, &host) {
+        GatewayCheck::Passed | GatewayCheck::Unknown => true,
+        GatewayCheck::Lost | GatewayCheck::Unreadable => false,
+    };
+    let may_confirm = (0..=args.seconds / 30).any(|_| !is_armed() || has_gateway());
     if may_confirm && is_armed() {
         rename_marker(container, &host, Marker::Confirmed);
     }
@@ -343,6 +348,10 @@ fn cancel(args: &ConfigurationArgs, container: &Container<'_>) -> Result<&'stati
         Some(Marker::Armed) if is_guarded => Err(Failure::new(
             format!("The change could not be cancelled in {MARKER_DIRECTORY}."),
             "Check on the node whether it has the change.",
+        )),
+        Some(Marker::Armed) if Plan::read(&host).is_err() => Err(Failure::new(
+            format!("The change was not undone, because /{OEM}/{HOOK} has no readable plan."),
+            "Check the change on the node before its next reboot.",
         )),
         Some(Marker::Armed | Marker::Confirmed) => Err(Failure::new(
             "The node keeps its files, because its watchdog has ended.",

@@ -337,4 +337,10 @@ mod tests {
         let client_port = client.local_addr().unwrap().port();
         assert!(sockets.iter().all(|socket| socket.port != client_port));
     }
+
+    #[test]
+    fn samples_survive() {
+        let names = COMPONENTS.map(|component| component.name);
+        contracts::samples::check_words("control-plane-component", names);
+    }
 }

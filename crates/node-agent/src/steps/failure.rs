@@ -19,12 +19,6 @@ impl Failure {
     pub(crate) fn new(cause: impl Into<String>, next_step: &str) -> Self {
         StepResult::plain(cause).with_next_step(next_step).into()
     }
-
-    /// Adds a sentence to the cause.
-    pub(crate) fn followed_by(mut self, sentence: &str) -> Self {
-        self.result.text = format!("{} {sentence}", self.result.text);
-        self
-    }
 }
 
 impl From<StepResult> for Failure {

@@ -71,6 +71,9 @@ pub fn run(args: &RollbackArgs, container: &Container<'_>) -> Result<StepResult,
             if boot.is_trusted() {
                 passive_uki(&host, &boot)?;
             }
+            // A rollback has no watchdog, so a node that needs an extension to join would be lost.
+            passive_boot::add_extensions(&host, &boot)?;
+            container.sync(&host);
             grub::Grub::new(&host).announce_rollback();
             if let Err(error) = loader.fall_back(&commands) {
                 return Err(Failure::new(
@@ -131,7 +134,13 @@ fn check_last_upgrade(
     loader: &dyn BootLoader,
     request: &str,
 ) -> Result<(), Failure> {
-    match last_upgrade::previous_image(host, loader, request) {
+    let previous = last_upgrade::previous_image(host, loader, request).map_err(|error| {
+        Failure::new(
+            format!("It is unknown whether the previous image works: {error:#}."),
+            "If it does, run kubectl kairos rollback.",
+        )
+    })?;
+    match previous {
         Some(PreviousImage::Working) => Ok(()),
         Some(PreviousImage::Failed) => Err(Failure::new(
             "The previous image has failed on this node too.",
@@ -180,16 +189,6 @@ fn preflight(
             None => passive_release(host, commands)?,
         };
         check_kubernetes_minor(&Release::read(host)?, &passive)?;
-    }
-    // A rollback has no watchdog, so a node that needs the extension to join would be lost.
-    if boot.state != BootState::Passive
-        && let Some(missing) = passive_boot::missing_extensions(host)
-    {
-        let next_step = format!(
-            "{} Then run kubectl kairos rollback, and set spec.image to a working image.",
-            missing.next_step
-        );
-        return Err(Failure::new(missing.cause, &next_step));
     }
     Ok(StepResult::default())
 }

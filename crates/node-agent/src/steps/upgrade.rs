@@ -6,6 +6,7 @@
 //! | preflight | sees the node read-only, before the cordon | `preflight`, `checks`, `probes` |
 //! | apply | privileged, after the drain | `apply`, `kairos_agent`, `installed`, `watchdog` |
 //! | verify | sees the node read-only, after the reboot | `verify` |
+//! | cancel | privileged, instead of the reboot. It has only the node agent | [`cancel`] |
 //!
 //! On a node with Trusted Boot, `signed_files` has further checks, and replaces `kairos_agent`.
 //!
@@ -13,11 +14,13 @@
 
 mod apply;
 mod args;
+pub mod cancel;
 mod checks;
 mod cloud_config;
 mod installed;
 mod kairos_agent;
 mod preflight;
+mod previous_image;
 mod probes;
 mod signed_files;
 mod space;

@@ -82,6 +82,8 @@ pub(super) enum GatewayCheck {
     /// A gateway answers, or no watchdog needs one.
     Passed,
     Lost,
+    /// The report cannot be read, so it may say that the gateway is lost.
+    Unreadable,
     /// The watchdog has not reported, so it does not run.
     Unknown,
 }
@@ -90,15 +92,12 @@ pub(super) enum GatewayCheck {
 pub(super) fn wait_for_gateway(container: &Container<'_>, host: &HostRoot) -> GatewayCheck {
     let mut check = GatewayCheck::Unknown;
     for _ in 0..GATEWAY_ATTEMPTS {
-        let needs_gateway = match Plan::read(host) {
-            Ok(plan) => plan.is_some_and(|plan| plan.probe.needs_gateway),
-            Err(_) => true,
-        };
         check = match Gateway::reported(host) {
-            _ if !needs_gateway => return GatewayCheck::Passed,
-            Some(Gateway::Reachable) => return GatewayCheck::Passed,
-            Some(Gateway::Lost) => GatewayCheck::Lost,
-            None => GatewayCheck::Unknown,
+            _ if !Plan::needs_gateway(host) => return GatewayCheck::Passed,
+            Ok(Some(Gateway::Reachable)) => return GatewayCheck::Passed,
+            Ok(Some(Gateway::Lost)) => GatewayCheck::Lost,
+            Ok(None) => GatewayCheck::Unknown,
+            Err(_) => GatewayCheck::Unreadable,
         };
         container.kernel.sleep(INTERVAL);
     }

@@ -316,3 +316,36 @@ fn missing_role_fails_without_writing() {
         );
     }
 }
+
+#[test]
+fn automatic_update_keeps_minor_version() {
+    let run = |image: &str, cluster, arguments: &[&str]| {
+        let [own, image] = ["v1.36.4", image].map(|version| release("hadron", "k3s", version));
+        preflight(&mut node(&own, &image), cluster, arguments).termination
+    };
+    let only_server = ["control-plane", "1.36", ""];
+    assert_eq!(
+        run("v1.37.0", only_server, &["automatic"]),
+        "KubernetesUpgrade; This automatic update would change Kubernetes from 1.36 to 1.37.\n\
+         next step: Publish an image with 1.36, or back up the datastore. To upgrade anyway, add \
+         KubernetesUpgrade to spec.allow."
+    );
+    for (image, cluster, arguments) in [
+        ("v1.36.5", only_server, &["automatic"][..]),
+        ("v1.37.0", only_server, &[]),
+        ("v1.37.0", only_server, &["automatic", "KubernetesUpgrade"]),
+        // These nodes have joined with an old image.
+        ("v1.37.0", ["worker", "1.37", ""], &["automatic"]),
+        (
+            "v1.37.0",
+            ["control-plane", "1.36 1.37", ""],
+            &["automatic"],
+        ),
+    ] {
+        assert_eq!(
+            run(image, cluster, arguments),
+            "",
+            "{cluster:?} {arguments:?}"
+        );
+    }
+}

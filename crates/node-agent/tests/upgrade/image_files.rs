@@ -5,6 +5,7 @@ use api_types::agent::Step;
 use api_types::rollback::RollbackScope;
 
 use crate::test_node::{TestNode, read};
+use crate::watchdog::after_write;
 
 const KEPT: &str = "host/usr/local/.kairos/image-files";
 const PERSISTENT: &str = "host/usr/local/.state/etc-systemd.bind";
@@ -61,5 +62,27 @@ fn fallback_and_rollback_report_files() {
     let files = "1 file of the newer image was moved to /usr/local/.kairos/image-files/rejected.";
     for message in messages() {
         assert!(message.contains(files), "{message}");
+    }
+}
+
+#[test]
+fn files_are_saved_before_write() {
+    let node = test_node();
+    after_write(&node, "cp -R $HOST_DIR $FAKE/cut\n");
+    node.run(&["run", "active", "--"]);
+    assert!(node.path("fake/cut/oem/95_image_files.yaml").exists());
+    let list = node.path("fake/cut/usr/local/.kairos/image-files.next/list.json");
+    assert_eq!(read(&list), read(&node.path(KEPT).join("list.json")));
+}
+
+#[test]
+fn failed_write_keeps_list_of_passive_image() {
+    let node = test_node();
+    node.run(&["run", "active", "--"]);
+    let list = read(&node.path(KEPT).join("list.json"));
+    node.agent_fails();
+    for _ in 0..2 {
+        assert_eq!(node.run(&["run", "active", "--"]).status, 7);
+        assert_eq!(read(&node.path(KEPT).join("list.json")), list);
     }
 }

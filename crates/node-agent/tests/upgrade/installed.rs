@@ -180,6 +180,9 @@ fn redirecting_cloud_config_is_rejected() {
     let entry = "#cloud-config\nupgrade: {entry: recovery}\n";
     let undone = "#cloud-config\nupgrade: {recovery: false}\n";
     let early = "usr/local/cloud-config/deep/a.yml";
+    let with_dashes = format!("{recovery}---\n");
+    let with_comments = format!("{recovery}{}a: 'b'# c\n", "# comment\n".repeat(40));
+    let with_byte_order_mark = format!("\u{feff}{recovery}");
     for (files, culprit) in [
         (
             &[("oem/90_custom.yaml", recovery)][..],
@@ -187,7 +190,10 @@ fn redirecting_cloud_config_is_rejected() {
         ),
         (&[(early, entry), ("oem/b.yaml", undone)], Some(early)),
         (&[(early, recovery), ("oem/b.yaml", undone)], None),
+        (&[(early, &*with_dashes)], Some(early)),
+        (&[(early, &*with_comments)], Some(early)),
         // kairos-agent ignores these files.
+        (&[("oem/a.yaml", &*with_byte_order_mark)], None),
         (&[("oem/a.yaml", "upgrade: {recovery: true}\n")], None),
         (&[("oem/a.yaml.old", recovery)], None),
         (&[("oem/a.yaml", "#cloud-config\n{{\n")], None),
@@ -208,6 +214,25 @@ fn redirecting_cloud_config_is_rejected() {
                 None => assert_eq!(outcome.status, 0, "{files:?}: {outcome:?}"),
             }
         }
+    }
+}
+
+/// kairos-agent skips only the map in which a key is repeated.
+#[test]
+fn agent_judges_unreadable_cloud_config() {
+    for (answer, expected) in [
+        ("echo recovery: true", "write the recovery system"),
+        ("echo entry: recovery", "write the recovery system"),
+        ("exit 1", "does not tell which system"),
+        ("echo reboot: true", ""),
+    ] {
+        let node = TestNode::new();
+        let text = "#cloud-config\nk3s: {a: 1, a: 2}\nupgrade: {recovery: [unknown]}\n";
+        node.write("host/oem/a.yaml", text);
+        node.write("fake/settings", answer);
+        let outcome = node.run(&["preflight", "active"]);
+        assert_eq!(outcome.status == 0, expected.is_empty(), "{outcome:?}");
+        assert!(outcome.termination.contains(expected), "{outcome:?}");
     }
 }
 

@@ -6,6 +6,7 @@
     reason = "a test ends at the first surprise"
 )]
 
+mod cancel;
 mod cluster;
 mod control_plane;
 mod digest;
@@ -324,33 +325,6 @@ mod next_boot {
 mod retries {
     use super::*;
 
-    /// An earlier Pod of the Job has replaced the active system before it failed.
-    #[test]
-    fn early_failure_still_reports_installed_system() {
-        let boots_new = "the node boots it next, without the rollback watchdog";
-        let node = TestNode::new();
-        node.write(
-            "image/sys/block/loop3/loop/backing_file",
-            "/run/initramfs/cos-state/cOS/passive.img\n",
-        );
-        node.agent_fails();
-        let agent_fails = node.run(&["run", "before-recovery", "--"]);
-        assert!(
-            agent_fails.termination.contains(boots_new),
-            "{agent_fails:?}"
-        );
-        node.remove("bin/kairos-agent");
-        let check_fails = node.run(&["run", "active", "--"]);
-        assert!(
-            check_fails.termination.starts_with("NoAgent; "),
-            "{check_fails:?}"
-        );
-        assert!(
-            check_fails.termination.contains(boots_new),
-            "{check_fails:?}"
-        );
-    }
-
     #[test]
     fn booted_image_is_rewritten_only_if_forced() {
         let node = TestNode::new();
@@ -566,51 +540,6 @@ mod failures {
                 "{}",
                 outcome.termination
             );
-        }
-    }
-
-    /// The agent can fail after it has renamed the images, for example in a hook.
-    #[test]
-    fn late_agent_failure_reports_next_boot() {
-        const ACTIVE: &str = "host/run/initramfs/cos-state/cOS/active.img";
-        const LOOP: &str = "image/sys/block/loop3/loop/backing_file";
-        let fallback = ("host/oem/grubenv", "saved_entry=fallback\n");
-        let passive = ("host/proc/cmdline", "root=LABEL=COS_PASSIVE\n");
-        let boots_new = "the node boots it next, without the rollback watchdog";
-        for (written, files, expected) in [
-            ('o', &[][..], "hook failed"),
-            ('n', &[], boots_new),
-            (
-                'n',
-                &[fallback],
-                "but the node boots its passive system next",
-            ),
-            // An earlier Pod of the Job has written it.
-            ('o', &[(LOOP, "/cOS/passive.img\n")], boots_new),
-            (
-                'o',
-                &[passive],
-                "runs its passive system, but boots its active system next",
-            ),
-            ('o', &[passive, fallback], "hook failed"),
-        ] {
-            let node = TestNode::new();
-            node.write(ACTIVE, &"o".repeat(2048));
-            node.write("fake/written", &written.to_string().repeat(2048));
-            for (path, text) in files {
-                node.write(path, text);
-            }
-            let agent = format!(
-                "#!/bin/sh\ncase $* in *--help*) exit ;; esac\ncp $FAKE/written {}\necho hook \
-                 failed\nexit 3\n",
-                node.path(ACTIVE).display()
-            );
-            node.fake_command("kairos-agent", &agent);
-            let outcome = node.run(&["run", "active", "--"]);
-            assert_eq!(outcome.status, 3);
-            let text = outcome.termination.lines().next().unwrap();
-            let last = text.split_once("). ").map_or(text, |(_, warning)| warning);
-            assert!(last.contains(expected), "{written} {files:?}: {text}");
         }
     }
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use api_types::rollback::RollbackScope;
+use kairos_host::root::HostRoot;
 
 use crate::test_node::{TestNode, read};
 
@@ -105,62 +106,118 @@ fn datastore_prevents_kubernetes_downgrade() {
 }
 
 const FIRMWARE: &str = "extensions/active/linux-firmware-iwlwifi.sysext.raw";
-const ENABLE_FIRMWARE: &str =
-    "`kairos-agent sysext enable --passive linux-firmware-iwlwifi.sysext.raw`";
 
-#[test]
-fn extension_of_active_slot_stops_rollback() {
-    for (extension, command) in [
-        (FIRMWARE, ENABLE_FIRMWARE),
-        (
-            "confexts/active/wifi.raw",
-            "confext enable --passive wifi.raw`",
-        ),
-        (
-            "extensions/active/k3s-v1.32.1+k3s1.raw",
-            "--passive k3s-v1.32.1.k3s1.raw`",
-        ),
-    ] {
-        let node = Node::upgraded();
-        node.enable(extension);
-        node.enable("extensions/passive/linux-firmware-amdgpu.sysext.raw");
-        let rejection = node.run("preflight").unwrap_err();
-        assert!(rejection.contains(command), "{rejection}");
-        assert!(rejection.contains("to a working image"), "{rejection}");
-        node.write("proc/cmdline", PASSIVE);
-        assert_eq!(node.run("preflight"), Ok(String::new()));
+mod extensions {
+    use super::*;
+
+    impl Node {
+        /// Enables an extension, and loads it as a boot does.
+        pub(super) fn load(&self, path: &str) {
+            self.enable(path);
+            let (kind, _) = path.split_once('/').unwrap();
+            let (_, file) = path.rsplit_once('/').unwrap();
+            let link = format!("host/run/{kind}/{file}");
+            self.0.link(&link, &format!("/var/lib/kairos/{path}"));
+        }
+
+        /// Returns the working links of the passive slot.
+        pub(super) fn passive(&self, kind: &str) -> Vec<String> {
+            let host = HostRoot::open(&self.path("")).unwrap();
+            let directory = format!("var/lib/kairos/{kind}/passive");
+            let mut names: Vec<String> = fs::read_dir(self.path(&directory))
+                .into_iter()
+                .flatten()
+                .map(|link| link.unwrap().file_name().into_string().unwrap())
+                .filter(|name| host.exists(&format!("{directory}/{name}")))
+                .collect();
+            names.sort();
+            names
+        }
+
+        fn upgrade(&self) {
+            let outcome = self.0.run(&["run", "active"]);
+            assert_eq!((outcome.status, &*outcome.termination), (0, ""));
+        }
     }
-}
 
-#[test]
-fn extension_of_both_slots_permits_rollback() {
-    for other in [
-        "passive/k3s-v1.32.1.k3s1.sysext.raw",
-        "common/k3s-v1.32.1.k3s1.sysext.raw",
-        "passive/k3s-v1.31.5.k3s1.sysext.raw",
-    ] {
+    #[test]
+    fn upgrade_enables_them_for_previous_image() {
         let node = Node::upgraded();
-        node.enable("extensions/active/k3s-v1.32.1.k3s1.sysext.raw");
-        node.enable(&format!("extensions/{other}"));
+        for path in [
+            "extensions/active/k3s-v1.32.1+k3s1.raw",
+            "extensions/common/tools.raw",
+            "confexts/active/wifi.raw",
+        ] {
+            node.load(path);
+        }
+        node.enable("extensions/passive/k3s-v1.31.5+k3s1.raw");
+        node.enable("extensions/passive/debug.raw");
+        node.upgrade();
+        let expected = ["debug.raw", "k3s-v1.32.1+k3s1.raw"];
+        assert_eq!(node.passive("extensions"), expected);
+        assert_eq!(node.passive("confexts"), ["wifi.raw"]);
+    }
+
+    /// The administrator has prepared the active slot for the new image, and may have broken it.
+    #[test]
+    fn previous_image_gets_those_that_it_has_loaded() {
+        let node = Node::upgraded();
+        node.load("extensions/active/old.raw");
+        fs::remove_file(node.path("var/lib/kairos/extensions/active/old.raw")).unwrap();
+        node.enable("extensions/active/new.raw");
+        node.upgrade();
+        assert_eq!(node.passive("extensions"), ["old.raw"]);
+
+        // The link of an earlier upgrade does not outlive its image.
+        fs::remove_file(node.path("run/extensions/old.raw")).unwrap();
+        node.upgrade();
+        assert_eq!(node.passive("extensions"), [""; 0]);
+    }
+
+    #[test]
+    fn all_of_active_slot_count_if_loaded_ones_are_unknown() {
+        let node = Node::upgraded();
+        node.enable("extensions/active/firmware.raw");
         node.0
             .link("host/var/lib/kairos/extensions/active/deleted.raw", "/gone");
-        assert_eq!(node.run("preflight"), Ok(String::new()), "{other}");
+        node.upgrade();
+        assert_eq!(node.passive("extensions"), ["firmware.raw"]);
+    }
+
+    #[test]
+    fn running_passive_image_keeps_its_own() {
+        let node = Node::upgraded();
+        node.write("proc/cmdline", PASSIVE);
+        node.enable("extensions/active/k3s-v1.32.1.raw");
+        node.enable("extensions/passive/k3s-v1.31.5.raw");
+        node.upgrade();
+        assert_eq!(node.passive("extensions"), ["k3s-v1.31.5.raw"]);
+    }
+
+    #[test]
+    fn rollback_adds_those_that_previous_image_has_in_no_version() {
+        let node = Node::upgraded();
+        node.load("extensions/active/firmware.raw");
+        node.load("extensions/active/k3s-v1.32.1.k3s1.raw");
+        node.enable("extensions/passive/k3s-v1.31.5.k3s1.raw");
+        assert_eq!(node.run("preflight"), Ok(String::new()));
+        assert_eq!(node.run("apply"), Ok(String::new()));
+        let expected = ["firmware.raw", "k3s-v1.31.5.k3s1.raw"];
+        assert_eq!(node.passive("extensions"), expected);
     }
 }
 
 #[test]
-fn preview_and_upgrade_warn_of_what_previous_image_lacks() {
+fn preview_and_upgrade_warn_of_kernel_arguments_of_active_slot() {
     let mut node = Node::upgraded();
     node.write("etc/kairos-release", "KAIROS_VERSION=v1\n");
-    node.enable(FIRMWARE);
     node.write("oem/grubenv", "extra_active_cmdline=net.ifnames=0\n");
     node.0.variables = vec![("PREVIEW", "yes".to_owned())];
     for step in ["preflight", "run"] {
         let outcome = node.0.run(&[step, "active"]);
         assert_eq!(outcome.status, 0, "{outcome:?}");
-        for warning in [ENABLE_FIRMWARE, "extra_active_cmdline of /oem/grubenv"] {
-            assert!(outcome.termination.contains(warning), "{outcome:?}");
-        }
+        let warning = "extra_active_cmdline of /oem/grubenv";
+        assert!(outcome.termination.contains(warning), "{outcome:?}");
     }
 }
 
@@ -375,6 +432,36 @@ mod automatic {
         }
     }
 
+    const NOTE: &str = "usr/local/.kairos/last-upgrade.json";
+
+    #[test]
+    fn note_of_format_1_protects_good_image() {
+        let node = failed(V2);
+        let mut old: serde_json::Value = node.read(NOTE).parse().unwrap();
+        let fields = old.as_object_mut().unwrap();
+        fields.remove("changes_kubernetes").unwrap();
+        node.write(NOTE, &old.to_string());
+        assert_eq!(run(&node, "preflight"), (0, String::new()));
+        install(&node, &["request=1", "any-version"]);
+        assert!(has_good_image(&node));
+    }
+
+    #[test]
+    fn unreadable_note_stops_only_same_image() {
+        let node = failed(V2);
+        node.write(NOTE, "{");
+        assert_skipped(&node, NOTE);
+        let outcome = node.0.run(&["run", "active", "request=1", "--"]);
+        assert_eq!(outcome.status, 1);
+        assert!(outcome.termination.contains(NOTE), "{outcome:?}");
+        assert!(has_good_image(&node));
+
+        node.0
+            .write("image/etc/kairos-release", "KAIROS_VERSION=v3\n");
+        install(&node, &["request=2"]);
+        assert!(node.read(NOTE).contains(r#""request":"2""#));
+    }
+
     #[test]
     fn retry_after_unfinished_rollback_keeps_good_image() {
         let node = failed(V2);
@@ -429,10 +516,13 @@ mod automatic {
     }
 
     #[test]
-    fn node_that_would_lose_extension_is_skipped() {
+    fn node_with_extension_is_rolled_back() {
         let node = upgraded(&[]);
-        node.enable(FIRMWARE);
-        assert_skipped(&node, ENABLE_FIRMWARE);
+        node.load(FIRMWARE);
+        for step in ["preflight", "apply"] {
+            assert_eq!(run(&node, step), (0, String::new()));
+        }
+        assert_eq!(node.passive("extensions").len(), 1);
     }
 
     #[test]

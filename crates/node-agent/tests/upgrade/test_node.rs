@@ -18,6 +18,7 @@ use node_agent::steps::container::{Container, FileSystemSize, Kernel, Linux};
 const AGENT: &str = r#"#!/bin/sh
 case $* in
 *--help* | help*) cat "$FAKE/help"; exit ;;
+"config get upgrade") [ ! -e "$FAKE/settings" ] || exec sh "$FAKE/settings"; exit 0 ;;
 *dir:/dev/null/none*) cat "$FAKE/rejection"; exit 1 ;;
 esac
 for argument in "$@"; do printf '%s:%s,' "${#argument}" "$argument"; done >> "$FAKE/agent"
@@ -122,6 +123,7 @@ fn command(arguments: &[&str]) -> Vec<String> {
             "after-active" => options.stage = UpgradeStage::RecoveryAfterActive,
             "by-digest" => options.unknown_digest = UnknownDigest::Upgrade,
             "new-since=100" => options.new_nodes_since = Some(100),
+            "automatic" => options.keeps_kubernetes_minor = true,
             "reverted" => options.is_reverted = true,
             "request=1" => options.request_id = Some("1".to_owned()),
             "request=2" => options.request_id = Some("2".to_owned()),
@@ -305,6 +307,9 @@ impl TestNode {
         let result = match node_agent::Args::try_parse_from(command).unwrap().step {
             node_agent::Step::Upgrade(args) => node_agent::steps::upgrade::run(&args, &container),
             node_agent::Step::Rollback(args) => node_agent::steps::rollback::run(&args, &container),
+            node_agent::Step::Cancel(args) => {
+                node_agent::steps::upgrade::cancel::run(&args, &container)
+            }
             other => panic!("{other:?} would act on this machine"),
         };
         let output = read(&self.path("fake/output"));

@@ -449,6 +449,38 @@ fn kubernetes_change_is_reported_over_trusted_boot() {
 }
 
 #[test]
+fn watchdog_is_armed_before_write() {
+    let node = Node::new();
+    allow_watchdog(&node.0, FACTS);
+    let mount = "#!/bin/sh\ncp $HOST_DIR/oem/95_rollback_watchdog.yaml $FAKE/hook\n";
+    node.0.fake_command("mount", mount);
+    node.0.run(&["run", "fallback-after=1800"]);
+    let finished = read(&node.0.path("host/oem/95_rollback_watchdog.yaml"));
+    let (start, rest) = finished.split_once(r#""active":"#).unwrap();
+    let (_, end) = rest.split_once(',').unwrap();
+    assert_eq!(read(&node.0.path("fake/hook")), format!("{start}{end}"));
+}
+
+/// The only file that the UKI has in `/etc` is its release file. The container's does not count.
+#[test]
+fn previous_image_takes_back_files_of_uki() {
+    let node = Node::new();
+    let mount = "30 1 254:6 /.state/etc.bind /etc rw - ext4 /dev/vda6 rw\n";
+    node.0.write("host/proc/1/mountinfo", mount);
+    node.0.write("image/tmp/kairos-node-agent/node-agent", "");
+    node.0.write("host/usr/local/.state/etc.bind/own", "");
+    node.upgrade();
+    assert!(node.0.path("host/oem/95_image_files.yaml").exists());
+    let list = read(&node.0.path("host/usr/local/.kairos/image-files/list.json"));
+    let list: serde_json::Value = list.parse().unwrap();
+    let [file] = list["files"].as_array().unwrap().as_slice() else {
+        panic!("{list}");
+    };
+    let hash = ring::digest::digest(&ring::digest::SHA256, release("v2").as_bytes());
+    assert_eq!(file["content"]["Sha256"], serde_json::json!(hash.as_ref()));
+}
+
+#[test]
 fn upgrade_arms_watchdog_and_replaces_earlier_one() {
     let mut node = Node::new();
     allow_watchdog(&node.0, FACTS);
@@ -471,6 +503,23 @@ fn upgrade_arms_watchdog_and_replaces_earlier_one() {
     node.0.variables.push(preview);
     let verdict = node.0.run(PREFLIGHT).termination;
     assert_eq!(verdict, "The node can be upgraded.");
+}
+
+#[test]
+fn cancel_selects_running_system() {
+    let node = Node::new();
+    let installed = node.partition();
+    assert_eq!(crate::cancel::cancel(&node.0).status, 0);
+    assert!(node.partition() == installed);
+
+    node.upgrade();
+    assert_eq!(crate::cancel::cancel(&node.0).status, 0);
+    assert_eq!(node.entries(), "active+0-3 passive recovery+3");
+    assert!(node.has(PASSIVE, "v1"));
+
+    node.upgrade();
+    assert_eq!(node.entries(), "active+3 passive recovery+3");
+    assert!(node.has(ACTIVE, "v2") && node.has(PASSIVE, "v1"));
 }
 
 #[test]

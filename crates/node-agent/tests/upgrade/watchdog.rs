@@ -58,7 +58,7 @@ fn arm_with_gateway(node: &TestNode) {
     let plan = Plan {
         change: Change::Image {
             loader: Loader::Grub,
-            active: "17".to_owned(),
+            active: Some("17".to_owned()),
             passive: "04".to_owned(),
             boot: "boot-1".to_owned(),
         },
@@ -117,6 +117,85 @@ fn upgrade_installs_watchdog_cloud_config() {
     assert_eq!((outcome.status, &*outcome.termination), (0, ""));
     assert_eq!(read(&node.path("host").join(CONFIG)), "");
     assert!(!second.exists());
+}
+
+/// Runs this shell code in the fake kairos-agent, after it has written the image.
+pub(crate) fn after_write(node: &TestNode, code: &str) {
+    node.write("fake/install", &(read(&node.path("fake/install")) + code));
+}
+
+/// The copy of the node's files shows what a power failure at the end of kairos-agent leaves.
+#[test]
+fn watchdog_is_armed_before_write() {
+    for system in ["COS_ACTIVE", "COS_PASSIVE"] {
+        let node = test_node(FACTS);
+        node.boots(&format!("root=LABEL={system}"));
+        after_write(&node, "cp -R $HOST_DIR $FAKE/cut\n");
+        assert_eq!(node.run(&UPGRADE).termination, "WatchdogArmed 1800s");
+        let active = format!(r#""active":{},"#, plan(&node)["change"]["image"]["active"]);
+        let unfinished = read(&node.path("host").join(CONFIG)).replace(&active, "");
+        assert_eq!(read(&node.path("fake/cut").join(CONFIG)), unfinished);
+        let binary = node.path("fake/cut/run/initramfs/cos-state/node-agent");
+        assert_eq!(read(&binary), read(&node.path(AGENT)));
+    }
+}
+
+#[test]
+fn failed_write_keeps_watchdog_only_for_new_image() {
+    let node = test_node(FACTS);
+    node.agent_fails();
+    assert_eq!(node.run(&UPGRADE).status, 7);
+    assert!(!node.path("host").join(CONFIG).exists());
+
+    let node = test_node(FACTS);
+    after_write(&node, "exit 7\n");
+    let outcome = node.run(&UPGRADE);
+    assert!(node.path("host").join(CONFIG).exists());
+    assert!(!outcome.termination.contains("without"), "{outcome:?}");
+}
+
+/// After the power failure, the node has booted the image, and the Job starts another Pod.
+#[test]
+fn next_pod_reports_watchdog_and_records_upgrade() {
+    for skip in ["recheck", "any-version"] {
+        let node = test_node(FACTS);
+        let upgrade = ["run", skip, "fallback-after=1800", "request=1", "--"];
+        after_write(&node, "cp -R $HOST_DIR $FAKE/cut\n");
+        node.run(&upgrade);
+        let path = "host/usr/local/.kairos/last-upgrade.json";
+        let recorded = read(&node.path(path));
+        fs::remove_dir_all(node.path("host")).unwrap();
+        fs::rename(node.path("fake/cut"), node.path("host")).unwrap();
+        node.write(BOOT_ID, "boot-2\n");
+        node.write("host/etc/kairos-release", "KAIROS_VERSION=v2\n");
+        let outcome = node.run(&upgrade);
+        assert_eq!(outcome.termination, "WatchdogArmed 1800s");
+        assert_eq!((read(&node.path(path)), outcome.agent.len()), (recorded, 0));
+    }
+}
+
+/// The earlier watchdog makes the state partition read-only after it has cleared its precaution.
+#[test]
+fn upgrade_waits_for_earlier_watchdog() {
+    for (sign, text) in [
+        ("proc/77/cmdline", "/run/node-agent\0watchdog\0watch\0"),
+        ("run/rollback-watchdog/precaution", ""),
+    ] {
+        let node = test_node(FACTS);
+        arm_with_gateway(&node);
+        node.write(&format!("host/{sign}"), text);
+        let ends = format!("#!/bin/sh\n[ -e $HOST_DIR/{CONFIG} ] || rm $HOST_DIR/{sign}\n");
+        node.fake_command("sleep", &ends);
+        after_write(&node, &format!("[ ! -e $HOST_DIR/{sign} ]\n"));
+        assert_eq!(node.run(&UPGRADE).termination, "WatchdogArmed 1800s");
+    }
+}
+
+#[test]
+fn earlier_watchdog_that_hangs_does_not_stop_upgrade() {
+    let node = test_node(FACTS);
+    node.write("host/proc/77/cmdline", "/node-agent\0watchdog\0watch\0");
+    assert_eq!(node.run(&UPGRADE).termination, "WatchdogArmed 1800s");
 }
 
 #[test]
@@ -420,7 +499,13 @@ fn verify_waits_for_control_plane_network() {
         down, retry. Otherwise set spec.image to a working image.";
     let unchecked = "Upgraded v2\nwarning: The node's watchdog does not run, so its gateway was \
         not checked. See `journalctl --unit rollback-watchdog` on the node.";
+    let unreadable = "Unproven v2; The watchdog's report about the gateway cannot be read.\n\
+        next step: Check /run/rollback-watchdog/network and the gateway on the node, and retry.";
     for (network, seconds_until_joined, expected) in [
+        // The watchdog of format 1 writes these two.
+        ("joined\n", 0, (0, "Upgraded v2")),
+        ("unknown\n", 0, (1, lost)),
+        ("later", 0, (1, unreadable)),
         ("reachable", 0, (0, "Upgraded v2")),
         ("lost", 0, (1, lost)),
         ("lost", 60, (0, "Upgraded v2")),

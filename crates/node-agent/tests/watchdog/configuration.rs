@@ -381,6 +381,44 @@ fn preflight_waits_only_for_watchdog_of_verified_upgrade() {
     }
 }
 
+/// Returns a node on which format 1 has armed its shell script, with these results of its trial.
+fn armed_by_format_1(trial: &str) -> Machine {
+    let machine = node();
+    let arguments = format!("600 600 node-1 /kubelet.conf {trial} configuration {OWNER}");
+    let hook = format!("        - sh /run/rollback-watchdog/watchdog.sh boot {arguments}\n");
+    machine.write(CONFIG, &hook);
+    machine.write(&format!("{KEPT}/marker/armed"), OWNER);
+    machine
+}
+
+#[test]
+fn change_of_format_1_is_confirmed_only_with_gateway() {
+    for (trial, report, is_confirmed) in [
+        ("control-plane reached", "joined\n", true),
+        ("control-plane reached", "unknown\n", false),
+        ("control-plane reached", "later", false),
+        ("control-plane silent", "", true),
+        ("worker reached", "", true),
+    ] {
+        let machine = armed_by_format_1(trial);
+        machine.write(crate::NETWORK, report);
+        let result = machine.step("confirm", OWNER);
+        assert_eq!(result.is_ok(), is_confirmed, "{trial} {report}");
+        assert_eq!(machine.read("waited").is_empty(), is_confirmed, "{trial}");
+    }
+}
+
+/// Its watchdog may still restore the files that the next preflight command would look at.
+#[test]
+fn preflight_waits_for_hook_without_readable_plan() {
+    let machine = armed_by_format_1("worker reached");
+    machine.write("etc/kairos-release", "KAIROS_VERSION=v1\n");
+    machine.write("usr/bin/sh", "");
+    assert_eq!(machine.step("check", OWNER), Ok(()));
+    let message = machine.step("check", "default/next@2").unwrap_err();
+    assert!(message.contains("still armed"), "{message}");
+}
+
 #[test]
 fn failed_trial_arms_nothing() {
     let machine = node();

@@ -23,7 +23,7 @@ fn hang(machine: &Machine, command: &str, condition: &str) {
     machine.break_command(command, &once(condition, "exec /bin/sleep 60"));
 }
 
-fn assert_has_fallen_back(machine: &Machine, output: &str) {
+pub(crate) fn assert_has_fallen_back(machine: &Machine, output: &str) {
     assert!(machine.rebooted_at().is_some(), "{output}");
     assert_eq!(machine.boot().0, System::Previous, "{output}");
 }

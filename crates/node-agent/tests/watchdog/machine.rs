@@ -46,7 +46,7 @@ mount | grub2-editenv | rsync | sync | journalctl | systemctl)
     ;;
 esac
 "#;
-const FAKES: [(&str, &str); 8] = [
+const FAKES: [(&str, &str); 9] = [
     // Responds with the entry of /world/api for the current uptime.
     (
         "curl",
@@ -56,7 +56,10 @@ const FAKES: [(&str, &str); 8] = [
     esac
     option=$url
 done
-case $url in http://10.0.0.*) exit 7 ;; esac
+case $url in http://*) echo "$url" >> "$HOST_DIR/probed" && exit 7 ;; esac
+[ "$1" = --disable ] || [ ! -e "$HOST_DIR/root/.curlrc" ] || printf 'HTTP/2 200\n\n'
+uid=first
+[ ! -e "$HOST_DIR/uid" ] || read -r uid < "$HOST_DIR/uid"
 echo "$url" >> "$HOST_DIR/urls"
 while read -r from state; do
     [ "$now" -lt "$from" ] || is=$state
@@ -76,6 +79,7 @@ cat << NODE
 {
   "kind": "Node",
   "metadata": {
+    "uid": "$uid",
     "labels": {"node-role.kubernetes.io/control-plane": ""},
     "annotations": {$annotations},
     "managedFields": [{"fieldsV1": {"f:operator.kairos.io/pending-verification": {}}}]
@@ -110,6 +114,7 @@ for pair; do
     mv "$file.new" "$file"
 done"#,
     ),
+    ("ip", r#"cat "$HOST_DIR/neighbors""#),
     ("rsync", r#"exec /usr/bin/rsync "$@""#),
     ("sync", r#"echo "$1" >> "$HOST_DIR/synced""#),
     ("journalctl", "echo 'failed to run Kubelet: no such flag'"),
@@ -261,7 +266,7 @@ impl Machine {
         let plan = Plan {
             change: Change::Image {
                 loader,
-                active,
+                active: Some(active),
                 passive,
                 boot: self.read("proc/sys/kernel/random/boot_id"),
             },

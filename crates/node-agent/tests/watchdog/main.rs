@@ -6,10 +6,13 @@
 mod configuration;
 mod faults;
 mod machine;
+mod network;
 mod timer;
 mod trusted_boot;
+mod unfinished;
 
 use api_types::agent::{UpgradeCode, UpgradeStage};
+use faults::assert_has_fallen_back;
 use machine::{ASSESSMENT, CONFIG, Machine, SECOND_CONFIG, System};
 
 /// The file in which the watchdog of a control-plane node reports its network state.
@@ -548,4 +551,87 @@ fn count_of_timer_goes_with_hook() {
     let (_, output) = machine.boot();
     leaves_alone(&machine, &output);
     assert!(!machine.path("oem/.rollback-watchdog").exists());
+}
+
+/// With `include` in that file, curl prints the headers before the Node.
+#[test]
+fn curlrc_of_node_is_ignored() {
+    let machine = upgraded("0 joined");
+    machine.write("root/.curlrc", "include\n");
+    let (_, output) = machine.boot();
+    leaves_alone(&machine, &output);
+}
+
+/// The machine stands still for two hours, and then needs a moment to find its cluster again.
+#[test]
+fn pause_of_machine_does_not_count() {
+    for api in [
+        "0 joined, 7000 silent, 7400 joined",
+        "0 unverified, 7000 absent, 7400 unverified, 7800 joined",
+        "0 starting, 7600 joined",
+    ] {
+        let machine = upgraded(api);
+        let pause = "[ $now != 60 ] || echo 7300.00 > $HOST_DIR/proc/uptime\n";
+        machine.write("event", pause);
+        let (_, output) = machine.boot();
+        leaves_alone(&machine, &output);
+    }
+}
+
+#[test]
+fn console_says_why_watchdog_ends() {
+    let machine = upgraded("0 absent");
+    std::fs::remove_file(machine.path(CONFIG)).unwrap();
+    let expected = "/oem/95_rollback_watchdog.yaml was removed, so this watchdog ends\n";
+    assert_eq!(machine.boot().1, expected);
+    let unit = machine.read("run/systemd/system/rollback-watchdog.service");
+    assert!(unit.contains("\nSyslogIdentifier=rollback-watchdog\n"));
+
+    let machine = upgraded("0 absent");
+    machine.write_images('h', 'n');
+    let expected = "another upgrade has written an image, so this watchdog ends\n";
+    assert_eq!(machine.boot().1, expected);
+}
+
+/// A single server that has lost its data directory founds a new cluster, with a Node of the same
+/// name and without annotations.
+mod other_node {
+    use super::*;
+
+    #[test]
+    fn does_not_verify_image() {
+        let machine = upgraded("0 joined");
+        machine.write("uid", "second\n");
+        let (_, output) = machine.boot();
+        assert!(machine.rebooted_at() >= Some(2 * LIMIT), "{output}");
+        assert_has_fallen_back(&machine, &output);
+    }
+
+    #[test]
+    fn is_accepted_after_verification() {
+        let machine = upgraded("0 joined");
+        machine.write("event", "echo second > $HOST_DIR/uid\n");
+        let (_, output) = machine.boot();
+        leaves_alone(&machine, &output);
+    }
+
+    /// An administrator has deleted the Node, and retries the upgrade once it has registered again.
+    #[test]
+    fn is_accepted_once_operator_claims_it() {
+        let machine = upgraded("0 joined, 600 unverified, 900 joined");
+        machine.write("uid", "second\n");
+        let (_, output) = machine.boot();
+        leaves_alone(&machine, &output);
+    }
+
+    #[test]
+    fn is_accepted_by_plan_without_uid() {
+        let machine = upgraded("0 joined");
+        for hook in [CONFIG, SECOND_CONFIG] {
+            machine.write(hook, &machine.read(hook).replace(r#","uid":"first""#, ""));
+        }
+        machine.write("uid", "second\n");
+        let (_, output) = machine.boot();
+        leaves_alone(&machine, &output);
+    }
 }

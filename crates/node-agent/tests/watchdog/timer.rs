@@ -36,7 +36,7 @@ fn image(loader: Loader) -> Change {
     let [active, passive, boot] = ["17", "04", "boot"].map(str::to_owned);
     Change::Image {
         loader,
-        active,
+        active: Some(active),
         passive,
         boot,
     }
@@ -58,6 +58,8 @@ fn hook(change: Change, seconds: u32) -> String {
             node: "node-1".to_owned(),
             kubeconfig: "/etc/kubernetes/kubelet.conf".to_owned(),
             needs_gateway: false,
+            uplink: None,
+            uid: None,
         },
     };
     plan.to_hook()

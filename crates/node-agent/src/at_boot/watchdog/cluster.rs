@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
-use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
@@ -18,7 +17,8 @@ use kairos_host::root::HostRoot;
 use rustix::fs::OFlags;
 use serde::Deserialize;
 
-use super::rules::{Gateway, NodeState};
+use super::gateway;
+use super::rules::NodeState;
 use crate::host::log::log;
 use crate::host::plan::{Change, Probe, RUNTIME_DIRECTORY};
 
@@ -33,8 +33,6 @@ const KUBECONFIGS: [&str; 5] = [
 /// Maximum size of a kubeconfig or a certificate. All public authorities together have 0.3 MB.
 const MAX_FILE_BYTES: u64 = 4 << 20;
 const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
-/// The flag of an ARP entry whose hardware address is known: `ATF_COM` in arp(7).
-const COMPLETE_ENTRY: u32 = 0x2;
 
 /// Runs the trial of the watchdog on a node that is known to work. Returns `None`, and logs why, if
 /// no kubeconfig shows that the node has joined.
@@ -43,10 +41,15 @@ pub(super) fn discover(host: &HostRoot, commands: &Commands, name: &str) -> Opti
         let node = Node::read(host, commands, kubeconfig, name)?;
         ensure!(node.has_joined(&host.boot_id()?), "the Node is not Ready");
         let is_control_plane = node.metadata.labels.contains_key(CONTROL_PLANE_LABEL);
+        let uplink = is_control_plane
+            .then(|| gateway::first_uplink(host, commands))
+            .flatten();
         Ok(Probe {
             node: name.to_owned(),
             kubeconfig: kubeconfig.to_owned(),
-            needs_gateway: is_control_plane && gateway(host, commands) == Gateway::Reachable,
+            needs_gateway: uplink.is_some(),
+            uplink,
+            uid: node.metadata.uid,
         })
     };
     KUBECONFIGS
@@ -70,6 +73,7 @@ pub(super) struct Node {
 
 #[derive(Deserialize)]
 struct Metadata {
+    uid: Option<String>,
     #[serde(default)]
     labels: BTreeMap<String, String>,
     #[serde(default)]
@@ -112,15 +116,20 @@ impl Node {
             key,
         } = Connection::prepare(host, kubeconfig)?;
         let url = format!("{}/api/v1/nodes/{name}", server.trim_end_matches('/'));
+        // Only as the first argument does `--disable` keep curl from reading /root/.curlrc.
         #[rustfmt::skip]
         let response = commands.output("curl", &[
-            &"--silent", &"--show-error", &"--max-time", &"10", &"--noproxy", &"*",
+            &"--disable", &"--silent", &"--show-error", &"--max-time", &"10", &"--noproxy", &"*",
             &"--cacert", &authority, &"--cert", &certificate, &"--key", &key, &url,
         ])?;
         serde_json::from_str::<Self>(&response)
             .ok()
             .filter(|node| node.kind == "Node")
             .context("the API server has not returned the Node")
+    }
+
+    pub(super) fn uid(&self) -> Option<&str> {
+        self.metadata.uid.as_deref()
     }
 
     fn has_joined(&self, boot_id: &str) -> bool {
@@ -221,84 +230,5 @@ impl Connection {
             certificate: copy("client-certificate")?,
             key: copy("client-key")?,
         })
-    }
-}
-
-/// Checks whether a default gateway is there. Any request makes the kernel ask for its hardware
-/// address, whatever the gateway then does with the request.
-pub(super) fn gateway(host: &HostRoot, commands: &Commands) -> Gateway {
-    let table = |name: &str| {
-        let bytes = fs::read(host.join("proc/net").join(name)).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
-    };
-    let answers = |gateway: Ipv4Addr| {
-        #[rustfmt::skip]
-        commands.probe("curl", &[
-            &"--silent", &"--max-time", &"5", &"--noproxy", &"*", &"--output", &"/dev/null",
-            &format!("http://{gateway}/"),
-        ]);
-        neighbors(&table("arp")).any(|neighbor| neighbor == gateway)
-    };
-    if default_gateways(&table("route")).any(answers) {
-        Gateway::Reachable
-    } else {
-        Gateway::Lost
-    }
-}
-
-/// Parses `/proc/net/route`. Unlike `ip route`, it has the same form for a plain route, a multipath
-/// route and a nexthop object. Of several next hops, it shows the first.
-fn default_gateways(table: &str) -> impl Iterator<Item = Ipv4Addr> {
-    table.lines().filter_map(|line| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let [_, "00000000", gateway, _, _, _, _, "00000000", ..] = fields[..] else {
-            return None;
-        };
-        // The kernel prints the bytes of the address as a number of its own byte order.
-        let gateway = Ipv4Addr::from(u32::from_str_radix(gateway, 16).ok()?.to_ne_bytes());
-        (!gateway.is_unspecified()).then_some(gateway)
-    })
-}
-
-/// Returns the addresses in `/proc/net/arp` whose hardware address is known.
-fn neighbors(table: &str) -> impl Iterator<Item = Ipv4Addr> {
-    table.lines().filter_map(|line| {
-        let mut fields = line.split_whitespace();
-        let address = fields.next()?.parse().ok()?;
-        let flags = u32::from_str_radix(fields.nth(1)?.strip_prefix("0x")?, 16).ok()?;
-        (flags & COMPLETE_ENTRY != 0).then_some(address)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The lines are those of Linux 6.18. `default via 10.0.0.1` looks the same as the first next
-    /// hop of a multipath route, as a nexthop object, and as a group of them.
-    #[test]
-    fn finds_only_gateways_of_default_routes() {
-        let table =
-            "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT
-eth0\t00000000\t0400000A\t0003\t0\t0\t0\t00000080\t0\t0\t0
-eth0\t00000000\t00000000\t0001\t0\t0\t0\t00000000\t0\t0\t0
-eth0\t00000000\t0200000A\t0003\t0\t0\t100\t00000000\t0\t0\t0
-eth0\t00000000\t0100000A\t0003\t0\t0\t200\t00000000\t0\t0\t0
-eth0\t0000000A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0
-eth0\t0000090A\t0300000A\t0003\t0\t0\t0\t0000FFFF\t0\t0\t0
-";
-        let expected = [[10, 0, 0, 2], [10, 0, 0, 1]].map(Ipv4Addr::from);
-        assert_eq!(default_gateways(table).collect::<Vec<_>>(), expected);
-    }
-
-    #[test]
-    fn incomplete_entry_is_no_neighbor() {
-        let table = "IP address       HW type     Flags       HW address            Mask     Device
-10.0.0.2         0x1         0x0         00:00:00:00:00:00     *        eth0
-10.0.0.1         0x1         0x6         02:00:00:00:00:01     *        eth0
-10.0.0.3         0x1         0x2         02:00:00:00:00:03     *        eth0
-";
-        let expected = [[10, 0, 0, 1], [10, 0, 0, 3]].map(Ipv4Addr::from);
-        assert_eq!(neighbors(table).collect::<Vec<_>>(), expected);
     }
 }

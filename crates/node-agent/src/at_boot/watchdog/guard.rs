@@ -23,16 +23,17 @@ use kairos_host::root::HostRoot;
 use kairos_host::timeout::within;
 
 use super::Environment;
-use super::cluster::{self, Node};
+use super::cluster::Node;
 use super::fallback::{Fallback, PreviousImage};
+use super::gateway;
 use super::rules::{
     Action, MAX_BOOTS, NodeState, Observation, Problem, Reason, Subject, Timeouts, restores_at_boot,
 };
 use crate::host::configuration::{self, Marker};
 use crate::host::files::{OEM, PERSISTENT, unless_missing, write_atomically};
 use crate::host::hooks;
-use crate::host::notes::{GATEWAY_REPORT, Note, Notes};
-use crate::host::plan::{Change, HOOK, Plan};
+use crate::host::notes::{GATEWAY_REPORT, Note, Notes, Verification};
+use crate::host::plan::{Change, HOOK, Plan, Uplink};
 
 /// The units that may run the kubelet, whose log explains most failures.
 const KUBELET_UNITS: [&str; 7] = [
@@ -58,6 +59,8 @@ pub(super) struct Guard<'a> {
     fallback: Option<Fallback<'a>>,
     notes: Notes<'a>,
     plan: Plan,
+    /// The image to guard. `None` for a configuration, and if the upgrade has written none.
+    new_image: Option<String>,
     boot_id: String,
 }
 
@@ -75,6 +78,7 @@ impl<'a> Guard<'a> {
                 Change::Configuration { .. } => None,
             },
             notes: plan.change.notes(host),
+            new_image: plan.change.new_image(host),
             boot_id: host.boot_id()?,
             plan,
         })
@@ -123,12 +127,11 @@ impl<'a> Guard<'a> {
     pub(super) fn observe(&self, is_stopping: bool) -> Observation {
         let Plan { change, probe, .. } = &self.plan;
         let node = Node::read(self.host, &self.commands, &probe.kubeconfig, &probe.node)
-            .map_or(NodeState::NoResponse, |node| {
-                node.state(change, &self.boot_id)
-            });
+            .map_or(NodeState::NoResponse, |node| self.state(&node));
+        let uplink = probe.uplink.unwrap_or(Uplink::Ipv4Gateway);
         let gateway = probe
             .needs_gateway
-            .then(|| cluster::gateway(self.host, &self.commands));
+            .then(|| gateway::check(self.host, &self.commands, uplink));
         if let Some(gateway) = gateway {
             let report = format!("{gateway}\n");
             drop(write_atomically(
@@ -156,18 +159,48 @@ impl<'a> Guard<'a> {
         }
     }
 
+    /// Returns what the Node means for the change.
+    ///
+    /// A server that has lost its data directory founds a new cluster, whose Node of the same name
+    /// has no annotation. That must not pass for a verification. So until the verification, another
+    /// Node counts only once the operator has claimed it, as for a retry.
+    fn state(&self, node: &Node) -> NodeState {
+        let state = node.state(&self.plan.change, &self.boot_id);
+        let (Some(planned), Some(found)) = (&self.plan.probe.uid, node.uid()) else {
+            return state;
+        };
+        if found == planned
+            || found == self.notes.read(Note::NodeUid)
+            || self.notes.verification() == Some(Verification::Done)
+        {
+            return state;
+        }
+        if state != NodeState::Pending {
+            return NodeState::NoResponse;
+        }
+        self.write_note(Note::NodeUid, found);
+        state
+    }
+
     fn obsolete(&self) -> Option<Reason> {
-        let is_withdrawn = match &self.plan.change {
+        let reason = match &self.plan.change {
             Change::Image { .. } => {
-                if Boot::read(self.host).is_ok_and(|boot| boot.state != BootState::Active) {
+                let runs_other_slot =
+                    Boot::read(self.host).is_ok_and(|boot| boot.state != BootState::Active);
+                if runs_other_slot || self.new_image.is_none() {
                     return Some(Reason::OtherSystem);
                 }
-                self.has_other_image(Slot::Active) || self.has_other_image(Slot::Passive)
+                (self.has_other_image(Slot::Active) || self.has_other_image(Slot::Passive))
+                    .then_some(Reason::OtherImages)
             }
-            Change::Configuration { owner } => Marker::read(self.host, owner)
-                .is_ok_and(|marker| marker.is_none_or(Marker::is_final)),
+            Change::Configuration { owner } => match Marker::read(self.host, owner) {
+                Ok(None) => Some(Reason::Replaced),
+                Ok(Some(Marker::Confirmed)) => Some(Reason::Confirmed),
+                Ok(Some(Marker::Restored)) => Some(Reason::Restored),
+                Ok(Some(Marker::Armed | Marker::Cancelled | Marker::Restoring)) | Err(_) => None,
+            },
         };
-        (is_withdrawn || !self.may_own_hook(OEM)).then_some(Reason::Withdrawn)
+        reason.or_else(|| self.lost_hook(OEM))
     }
 
     /// Returns `true` if the plan is that of a NodeOp, whose change is known to be in this state.
@@ -180,29 +213,26 @@ impl<'a> Guard<'a> {
 
     fn has_other_image(&self, slot: Slot) -> bool {
         let Change::Image {
-            loader,
-            active,
-            passive,
-            ..
+            loader, passive, ..
         } = &self.plan.change
         else {
             return false;
         };
         let planned = if slot == Slot::Active {
-            active
+            self.new_image.as_ref()
         } else {
-            passive
+            Some(passive)
         };
         loader
             .image(self.host, slot)
-            .is_some_and(|found| found != *planned)
+            .is_some_and(|found| Some(&found) != planned)
     }
 
-    /// Returns `false` if the hook in this directory is known to be gone, or to have another plan.
-    fn may_own_hook(&self, directory: &str) -> bool {
-        match Plan::read_in(self.host, directory) {
-            Ok(plan) => plan.is_some_and(|plan| plan.change == self.plan.change),
-            Err(_) => true,
+    /// Returns a reason if the hook in this directory is known to be gone, or to have another plan.
+    fn lost_hook(&self, directory: &str) -> Option<Reason> {
+        match Plan::read_in(self.host, directory).ok()? {
+            None => Some(Reason::Withdrawn),
+            Some(plan) => (plan.change != self.plan.change).then_some(Reason::Replaced),
         }
     }
 
@@ -280,7 +310,7 @@ impl<'a> Guard<'a> {
         self.decide(Marker::Cancelled)?;
         self.print("the NodeOp has ended, so this node restores its previous configuration");
         self.finish_restore(Marker::Cancelled)?;
-        self.retire(Reason::Withdrawn)
+        self.retire(Reason::Restored)
     }
 
     fn retire(&self, reason: Reason) -> anyhow::Result<()> {
@@ -296,23 +326,14 @@ impl<'a> Guard<'a> {
             self.tolerate(self.change(configuration::SAVED, remove));
         }
         self.remove_hooks()?;
-        self.print(match reason {
-            Reason::Verified => "the node has joined its cluster, and is verified",
-            Reason::OtherSystem => {
-                "the node does not run the system that this watchdog was armed for"
-            }
-            Reason::Withdrawn => {
-                "the change is confirmed or undone, the watchdog was stopped, or another upgrade \
-                 has started"
-            }
-        });
+        self.print(&format!("{reason}, so this watchdog ends"));
         Ok(())
     }
 
     /// Without the hook in `/oem`, the second one only starts a watchdog that retires.
     fn remove_hooks(&self) -> anyhow::Result<()> {
         let remove = |directory: &str| {
-            if !self.may_own_hook(directory) {
+            if self.lost_hook(directory).is_some() {
                 return Ok(());
             }
             let hook = format!("/{directory}/{HOOK}");

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::io::{self, Write as _};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use rustix::system::{RebootCommand, reboot, sysinfo};
@@ -24,7 +24,7 @@ pub enum Wakeup {
 
 /// What the watchdog needs besides files and commands. No method blocks for long.
 pub trait Machine {
-    /// Returns the seconds since the boot.
+    /// Returns the seconds since the boot, without those in which the machine was suspended.
     fn uptime(&self) -> Uptime;
 
     /// Sleeps for `duration`, or until SIGTERM arrives.
@@ -48,6 +48,8 @@ pub trait Machine {
 pub(super) struct Linux {
     runtime: Runtime,
     terminate: RefCell<Signal>,
+    /// The uptime of the kernel includes a suspension, but the monotonic clock does not.
+    started: (Uptime, Instant),
 }
 
 impl Linux {
@@ -63,13 +65,18 @@ impl Linux {
         Ok(Self {
             runtime,
             terminate: terminate.into(),
+            started: (
+                sysinfo().uptime.try_into().unwrap_or_default(),
+                Instant::now(),
+            ),
         })
     }
 }
 
 impl Machine for Linux {
     fn uptime(&self) -> Uptime {
-        sysinfo().uptime.try_into().unwrap_or_default()
+        let (uptime, instant) = self.started;
+        uptime + instant.elapsed().as_secs()
     }
 
     fn sleep(&self, duration: Duration) -> Wakeup {

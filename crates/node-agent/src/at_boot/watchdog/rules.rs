@@ -108,15 +108,30 @@ pub enum Problem {
     Hung,
 }
 
-/// Why the watchdog removes itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Why the watchdog removes itself. It is displayed as a clause for the console.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display)]
 pub enum Reason {
     /// The node works with its new image.
+    #[strum(to_string = "the node has joined its cluster, and is verified")]
     Verified,
     /// The node has not booted the image of the upgrade.
+    #[strum(to_string = "the node does not run the system of the upgrade")]
     OtherSystem,
-    /// The hook is gone, the change is confirmed or restored, or the slots hold other images.
+    /// The hook is gone.
+    #[strum(to_string = "/oem/95_rollback_watchdog.yaml was removed")]
     Withdrawn,
+    /// The hook or the marker is that of a later operation.
+    #[strum(to_string = "another operation has armed its own watchdog")]
+    Replaced,
+    /// The slots hold other images than the plan names.
+    #[strum(to_string = "another upgrade has written an image")]
+    OtherImages,
+    /// A Pod has confirmed the NodeOp's change.
+    #[strum(to_string = "the change is confirmed")]
+    Confirmed,
+    /// The NodeOp's change is undone.
+    #[strum(to_string = "the previous configuration is restored")]
+    Restored,
 }
 
 /// Something to do on the node. The caller performs the actions of a step in order, and drops the

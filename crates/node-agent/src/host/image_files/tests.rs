@@ -4,11 +4,12 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::process::Command;
 
 use fastrand::Rng;
 use rustix::fs::{Timespec, Timestamps, XattrFlags, getxattr, setxattr, utimensat};
+use walkdir::WalkDir;
 
 use super::*;
 
@@ -204,14 +205,22 @@ impl Node {
 
     fn files<'a>(&'a self, before_write: &'a dyn Fn() -> io::Result<()>) -> ImageFiles<'a> {
         ImageFiles {
-            host: &self.host,
             before_write,
+            ..ImageFiles::new(&self.host)
         }
     }
 
     fn save(&self, files: &ImageFiles<'_>) -> anyhow::Result<Vec<String>> {
         let passive = ImageId(vec![b'p'; 16]);
-        files.save(&self.path("image"), &self.path("agent"), passive)
+        let left_out = self.save_before_write(files);
+        ImageFiles::new(&self.host).commit(Some(passive)).unwrap();
+        left_out
+    }
+
+    fn save_before_write(&self, files: &ImageFiles<'_>) -> anyhow::Result<Vec<String>> {
+        let passive = ImageId(vec![b'p'; 16]);
+        let image = Source::Directory(&self.path("image"));
+        files.save(image, &self.path("agent"), passive)
     }
 
     fn upgrade(&self) {
@@ -420,6 +429,21 @@ fn restores_again_after_newer_image_has_booted_again() {
 }
 
 #[test]
+fn list_applies_before_its_commit() {
+    let node = Node::new();
+    node.write(&format!("{PERSISTENT}/replaced"), "own", 1);
+    let expected = node.persistent();
+    for name in ["replaced", "added"] {
+        node.write(&format!("{SOURCE}/{name}"), "bad", 2);
+    }
+    node.save_before_write(&ImageFiles::new(&node.host))
+        .unwrap();
+    node.copy_image();
+    node.restore();
+    assert_eq!(node.persistent(), expected);
+}
+
+#[test]
 fn acts_only_in_previous_image_of_its_list() {
     for (label, image) in [("COS_ACTIVE", "a"), ("COS_PASSIVE", "a")] {
         let node = Node::new();
@@ -429,6 +453,17 @@ fn acts_only_in_previous_image_of_its_list() {
         node.restore();
         assert_eq!(node.persistent().len(), 1, "{label}");
     }
+}
+
+#[test]
+fn unreadable_list_is_reported() {
+    let node = Node::new();
+    node.write(&format!("{SOURCE}/bad.conf"), "bad", 2);
+    node.upgrade();
+    let files = ImageFiles::new(&node.host);
+    fs::write(files.path(LIST), "{").unwrap();
+    let said = files.describe_restored(&grub::Grub::new(&node.host));
+    assert!(said.unwrap().contains("may remain"));
 }
 
 #[test]
@@ -457,4 +492,9 @@ fn leaves_out_var_and_large_directories() {
         node.host
             .exists("usr/local/.state/var-lib-rancher.bind/a.yaml")
     );
+}
+
+#[test]
+fn samples_survive() {
+    contracts::samples::check::<List>("image-files");
 }

@@ -22,12 +22,11 @@ use std::path::Path;
 
 use anyhow::{Context as _, anyhow};
 use api_types::agent::{
-    MOUNTED_AGENT_PATH, NodeRole, StepResult, UpgradeCode, UpgradeStage, WatchdogBlocker,
-    watchdog_armed,
+    NodeRole, StepResult, UpgradeCode, UpgradeStage, WatchdogBlocker, watchdog_armed,
 };
 use api_types::names::{ENV_NODE_IS_UNVERIFIED, ENV_NODE_RUNS_FAILED_SYSTEM};
 use kairos_host::boot::BootState;
-use kairos_host::boot_loader::{Slot, grub};
+use kairos_host::boot_loader::{ImageId, Slot, grub};
 use kairos_host::digest;
 
 use super::checks::CheckResult;
@@ -36,11 +35,14 @@ use super::kairos_agent::{self, Installer};
 use super::preflight::{HAS_LEFT_IMAGE, require};
 use super::signed_files::{self, SignedFiles};
 use super::target::{Comparison, Target, WRITTEN_IMAGE_FILE};
-use super::{cloud_config, probes, space, watchdog};
+use super::watchdog::{self, Arming};
+use super::{cloud_config, previous_image, probes, space};
 use crate::host::files::{remove_file, write_atomically};
-use crate::host::image_files::ImageFiles;
+use crate::host::image_files::Source;
 use crate::host::last_upgrade::{LastUpgrade, PreviousImage};
+use crate::host::notes::{Notes, Verification};
 use crate::host::passive_boot;
+use crate::host::plan::Change;
 use crate::steps::Failure;
 use crate::steps::cause::disk_error_first;
 use crate::steps::control_plane;
@@ -55,12 +57,16 @@ const ROLLBACK_MARKER: &str = "run/kairos-upgrade-rolled-back";
 
 pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
     let options = target.options;
+    let mut warnings = Warnings::new();
+    if options.stage.writes_active() {
+        warnings.extend(record_interrupted_upgrade(target));
+    }
     // A Pod may be retried after the node has booted the new system.
     if target.is_up_to_date()? {
         target
             .commands
             .log("the active system has this version already");
-        return Ok(StepResult::default());
+        return Ok(with_warnings(report_earlier_watchdog(target), &warnings));
     }
     if target.has_left_image()? {
         let result = StepResult::new(UpgradeCode::NotRunning, HAS_LEFT_IMAGE)
@@ -69,9 +75,9 @@ pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
     }
     // Read before anything is written, so that a missing variable changes nothing.
     let role = target.role()?;
-    let mut warnings = Vec::from_iter(space::image_disk_warning(target));
+    warnings.extend(space::image_disk_warning(target));
     if options.stage.writes_active() {
-        warnings.extend(passive_boot::warnings(&target.node_root));
+        warnings.extend(passive_boot::arguments_warning(&target.node_root));
         if let Err(error) = record_components(target, role) {
             warnings.push(control_plane::unchecked_warning(&error));
         }
@@ -79,37 +85,79 @@ pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
     if target.boot.is_trusted() {
         return install_signed_files(target, warnings);
     }
-    // An earlier Pod of the Job may have replaced the active image. If so, a failure has to say
-    // what the node boots next.
-    require(target, "prerequisites", prerequisites(target)).map_err(|failure| {
-        let is_replaced = options.stage.writes_active() && has_replaced_active(target);
-        match next_boot_warning(target, ActiveImage::Replaced) {
-            Some(warning) if is_replaced => failure.followed_by(&warning),
-            _ => failure,
-        }
-    })?;
+    require(target, "prerequisites", prerequisites(target))?;
 
     let installer = prepare_container(target)?;
-    warnings.extend(if options.stage.writes_active() {
-        // The watchdog of an earlier upgrade must not act from now on.
-        watchdog::disarm(target);
-        remove_file(&target.node_root.join(ROLLBACK_MARKER))?;
-        if runs_earlier_attempt(target)? {
-            boot_active_again(target)?
-        } else {
-            upgrade_active(target, &installer)?
-        }
-    } else {
-        upgrade_recovery(target, &installer)?
-    });
-    let report = if options.stage.writes_active() {
+    if !options.stage.writes_active() {
+        warnings.extend(upgrade_recovery(target, &installer)?);
+        target.container.sync(&target.node_root);
+        return Ok(with_warnings(StepResult::default(), &warnings));
+    }
+    remove_file(&target.node_root.join(ROLLBACK_MARKER))?;
+    if runs_earlier_attempt(target)? {
+        let passive = target.boot_loader().image_id(Slot::Passive);
+        return with_watchdog(target, passive.as_ref(), warnings, || {
+            boot_active_again(target)
+        });
+    }
+    let before = SlotsBefore::read_grub(target);
+    with_watchdog(target, before.running.as_ref(), warnings, || {
+        upgrade_active(target, &installer, &before)
+    })
+}
+
+/// Arms the watchdog, calls `write`, and returns the report. `previous` is the image that the
+/// passive slot is going to hold.
+fn with_watchdog(
+    target: &Target<'_>,
+    previous: Option<&ImageId>,
+    mut warnings: Warnings,
+    write: impl FnOnce() -> Result<Warnings, Failure>,
+) -> Result<StepResult, Failure> {
+    let arming = watchdog::arm(target, previous)?;
+    let result = write().and_then(|found| {
+        warnings.extend(found);
+        previous_image::commit(target);
         warnings.extend(record_upgrade(target));
-        arm_watchdog(target)?
-    } else {
-        StepResult::default()
-    };
+        Ok(with_warnings(report_watchdog(target, arming)?, &warnings))
+    });
+    // The plan would otherwise apply to whatever an administrator installs by hand.
+    if result.is_err() && watchdog::guarding_plan(target).is_none() {
+        watchdog::disarm(target);
+    }
     target.container.sync(&target.node_root);
-    Ok(with_warnings(report, &warnings))
+    result
+}
+
+/// Records the upgrade of an earlier Pod, if the power has failed just after its write. Without
+/// that record, this Pod could write the image again, and there would be no automatic rollback.
+fn record_interrupted_upgrade(target: &Target<'_>) -> Option<String> {
+    let Change::Image {
+        active: None, boot, ..
+    } = watchdog::guarding_plan(target)?.change
+    else {
+        return None;
+    };
+    let has_booted_image = target.boot.state == BootState::Active
+        && target.compare() == Comparison::Same
+        && target.node_root.boot_id().ok()? != boot;
+    if !has_booted_image {
+        return None;
+    }
+    let warning = record_upgrade(target);
+    target.container.sync(&target.node_root);
+    warning
+}
+
+/// Returns the report about a watchdog that an earlier Pod has armed for the running image.
+fn report_earlier_watchdog(target: &Target<'_>) -> StepResult {
+    let verification = Notes::for_image(&target.node_root).verification();
+    match watchdog::guarding_plan(target) {
+        Some(plan) if verification != Some(Verification::Done) => {
+            watchdog_armed(plan.timeouts.verify)
+        }
+        Some(_) | None => StepResult::default(),
+    }
 }
 
 /// Records what the upgrade has installed, for `rollbackOnFailure`. Returns a warning if it cannot.
@@ -124,7 +172,7 @@ fn record_upgrade(target: &Target<'_>) -> Option<String> {
             .variable(ENV_NODE_RUNS_FAILED_SYSTEM)
             .is_some()
         && !LastUpgrade::read(&target.node_root)
-            .is_some_and(|last| last.has_working_passive_image(&*loader));
+            .is_ok_and(|last| last.is_some_and(|last| last.has_working_passive_image(&*loader)));
     let previous = if has_failed {
         PreviousImage::Failed
     } else {
@@ -154,19 +202,18 @@ fn record_components(target: &Target<'_>, role: NodeRole) -> anyhow::Result<()> 
     }
 }
 
-/// Arms the watchdog if the upgrade asks for it, and returns the report about that.
-fn arm_watchdog(target: &Target<'_>) -> anyhow::Result<StepResult> {
+/// Completes the watchdog after the write, and returns the report about it.
+fn report_watchdog(target: &Target<'_>, arming: Arming) -> anyhow::Result<StepResult> {
     // The node reports this even if no watchdog was requested, because it determines the advice
     // after a reboot timeout.
     if target.role()? == NodeRole::ControlPlane && watchdog::has_changed_kubernetes(target) {
+        watchdog::disarm(target);
         return Ok(report_blocker(WatchdogBlocker::KubernetesChange));
     }
-    let Some(timeouts) = watchdog::timeouts(target) else {
-        return Ok(StepResult::default());
-    };
-    Ok(match watchdog::arm(target, timeouts)? {
-        None => watchdog_armed(timeouts.verify),
-        Some(blocker) => report_blocker(blocker),
+    Ok(match watchdog::finish(target, arming)? {
+        Arming::NotRequested => StepResult::default(),
+        Arming::Blocked(blocker) => report_blocker(blocker),
+        Arming::Armed(plan) => watchdog_armed(plan.timeouts.verify),
     })
 }
 
@@ -183,10 +230,7 @@ fn with_warnings(mut result: StepResult, warnings: &[String]) -> StepResult {
 
 /// Installs the signed files. Checks them again first, because the node may have changed since the
 /// preflight.
-fn install_signed_files(
-    target: &Target<'_>,
-    mut warnings: Warnings,
-) -> Result<StepResult, Failure> {
+fn install_signed_files(target: &Target<'_>, warnings: Warnings) -> Result<StepResult, Failure> {
     if target.options.stage != UpgradeStage::Active {
         let result = StepResult::new(
             UpgradeCode::TrustedBootRecovery,
@@ -201,20 +245,21 @@ fn install_signed_files(
     })?;
     let arguments = signed_files::kernel_arguments(target);
     require(target, "kernel arguments", arguments)?;
-    // The watchdog of an earlier upgrade must not write to the EFI partition from now on.
-    watchdog::disarm(target);
-    let installed = files.install(target).map_err(|error| {
-        let cause = format!("The installation stopped: {error:#}. The running system is kept.");
-        let next_step = "Check the EFI partition of the node, and retry.";
-        Failure::new(disk_error_first(cause), next_step)
-    });
-    let result = installed.and_then(|(before, findings)| {
+    let previous = target.boot_loader().image_id(files.previous_slot(target)?);
+    with_watchdog(target, previous.as_ref(), warnings, || {
+        let mut warnings = Warnings::new();
+        if !files.is_running() {
+            let new = Source::Uki(&files.uki);
+            warnings.extend(previous_image::prepare(target, previous.as_ref(), new)?);
+        }
+        let (before, findings) = files.install(target).map_err(|error| {
+            let cause = format!("The installation stopped: {error:#}. The running system is kept.");
+            let next_step = "Check the EFI partition of the node, and retry.";
+            Failure::new(disk_error_first(cause), next_step)
+        })?;
         warnings.extend(installed::conclude(target, &before, findings)?);
-        warnings.extend(record_upgrade(target));
-        Ok(with_warnings(arm_watchdog(target)?, &warnings))
-    });
-    target.container.sync(&target.node_root);
-    result
+        Ok(warnings)
+    })
 }
 
 fn prerequisites(target: &Target<'_>) -> CheckResult {
@@ -329,18 +374,27 @@ fn upgrade_recovery(target: &Target<'_>, installer: &Installer) -> Result<Warnin
 
 /// Returns `true` if the node has booted the very files that this upgrade would write, and they
 /// come from an earlier attempt of this request, or from another upgrade that has not succeeded.
-fn runs_earlier_attempt(target: &Target<'_>) -> anyhow::Result<bool> {
-    let Some(last) = LastUpgrade::read(&target.node_root) else {
+fn runs_earlier_attempt(target: &Target<'_>) -> Result<bool, Failure> {
+    let may_run_image = target.boot.state == BootState::Active
+        && !target.was_moved_to_passive()
+        && target.compare() != Comparison::Different;
+    if !may_run_image {
+        return Ok(false);
+    }
+    let last = LastUpgrade::read(&target.node_root).map_err(|error| {
+        Failure::new(
+            format!(
+                "Writing this image again could replace the node's only working one: {error:#}."
+            ),
+            "If the running system works, remove that file on the node, and retry.",
+        )
+    })?;
+    let Some(last) = last else {
         return Ok(false);
     };
     let is_retry = target.options.request_id.as_ref() == Some(&last.request)
         || target.commands.variable(ENV_NODE_IS_UNVERIFIED).is_some();
-    Ok(is_retry
-        && target.boot.state == BootState::Active
-        && !target.was_moved_to_passive()
-        && target.compare() != Comparison::Different
-        && last.is_current(&*target.boot_loader())
-        && last.build == target.build_id()?)
+    Ok(is_retry && last.is_current(&*target.boot_loader()) && last.build == target.build_id()?)
 }
 
 /// Selects the active slot for the next boot, and leaves both slots as they are.
@@ -364,9 +418,13 @@ fn select_active(target: &Target<'_>, block: &Path) {
 
 /// Upgrades the active system, at most once per boot and image. On a second run, kairos-agent would
 /// keep the new image, which has never booted, as the passive one and delete the running one.
-fn upgrade_active(target: &Target<'_>, installer: &Installer) -> Result<Warnings, Failure> {
+fn upgrade_active(
+    target: &Target<'_>,
+    installer: &Installer,
+    before: &SlotsBefore,
+) -> Result<Warnings, Failure> {
     let commands = target.commands;
-    let before = SlotsBefore::read_grub(target);
+    let mut warnings = Warnings::new();
     let record = target.image_identity()? + &installer.exclusions.join(" ");
     let record_path = target.node_root.join(WRITTEN_IMAGE_FILE);
     let written = if target.written_record().as_deref() == Some(record.trim_end_matches('\n')) {
@@ -374,41 +432,28 @@ fn upgrade_active(target: &Target<'_>, installer: &Installer) -> Result<Warnings
         Written::Earlier
     } else {
         remove_file(&record_path)?;
-        write_active(target, installer, &before)?;
+        let new = Source::Directory(&target.image_root.join(kairos_agent::SOURCE));
+        warnings.extend(previous_image::prepare(
+            target,
+            before.running.as_ref(),
+            new,
+        )?);
+        write_active(target, installer, before)?;
         Written::Now
     };
-    let findings = installed::active_system(target, &before, written);
-    let concluded = installed::conclude(target, &before, findings);
+    let findings = installed::active_system(target, before, written);
+    let concluded = installed::conclude(target, before, findings);
     if concluded.is_err() {
         // Remove the record, so that a retry runs kairos-agent again.
         remove_file(&record_path)?;
     }
-    let mut warnings = concluded?;
-    if written == Written::Now {
-        warnings.extend(save_files(target));
-    }
+    warnings.extend(concluded?);
     if let Err(error) = fs::write(&record_path, format!("{record}\n")) {
         commands.log(&format!(
             "failed to record the upgrade in /{WRITTEN_IMAGE_FILE}: {error}"
         ));
     }
     Ok(warnings)
-}
-
-/// Saves the node's files that the image is going to replace. Returns a warning about those that
-/// the previous image will not get back.
-fn save_files(target: &Target<'_>) -> Option<String> {
-    let passive = target.boot_loader().image_id(Slot::Passive)?;
-    let [image, agent] =
-        [kairos_agent::SOURCE, MOUNTED_AGENT_PATH].map(|path| target.image_root.join(path));
-    let directories = match ImageFiles::new(&target.node_root).save(&image, &agent, passive) {
-        Ok(left_out) if left_out.is_empty() => return None,
-        Ok(left_out) => left_out.join(", "),
-        Err(error) => format!("all persistent directories ({error:#})"),
-    };
-    Some(format!(
-        "After a fallback or a rollback, the image's files would stay in {directories}."
-    ))
 }
 
 /// Runs kairos-agent for the active system.
@@ -448,14 +493,7 @@ fn write_active(
         // Either this Pod or an earlier Pod of the Job may have replaced the active image.
         let is_replaced = has_replaced_active(target)
             || target.boot_loader().image_id(Slot::Active) != before.active;
-        let active = if is_replaced {
-            ActiveImage::Replaced
-        } else {
-            ActiveImage::Unchanged
-        };
-        if let Some(warning) = next_boot_warning(target, active) {
-            failure = failure.followed_by(&warning);
-        } else if let Some(advice) = rollback_advice {
+        if !is_replaced && let Some(advice) = rollback_advice {
             // kairos-agent may have rejected the image as too old, and a rollback avoids that.
             failure.result.next_step = Some(advice);
         }
@@ -473,37 +511,6 @@ fn write_active(
 /// Returns `true` if an upgrade in this boot has replaced the active system that the node runs.
 fn has_replaced_active(target: &Target<'_>) -> bool {
     target.boot.state == BootState::Active && target.was_moved_to_passive()
-}
-
-/// What a failed upgrade has left in the active slot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ActiveImage {
-    Unchanged,
-    Replaced,
-}
-
-/// Returns a warning about what the node boots next after kairos-agent has failed, or `None` if
-/// that is unchanged.
-fn next_boot_warning(target: &Target<'_>, active: ActiveImage) -> Option<String> {
-    let is_replaced = active == ActiveImage::Replaced;
-    let next_boot = target.boot_loader().next_boot().ok()?;
-    let runs_active = target.boot.state == BootState::Active;
-    match next_boot {
-        Slot::Active if is_replaced => Some(
-            "A new system is installed despite the failure, and the node boots it next, without \
-             the rollback watchdog. To undo that, run kubectl kairos rollback."
-                .to_owned(),
-        ),
-        Slot::Active if !runs_active => Some(format!(
-            "The node runs its {} system, but boots its active system next.",
-            target.boot.state
-        )),
-        Slot::Passive | Slot::Recovery if is_replaced => Some(format!(
-            "A new system is installed despite the failure, but the node boots its {next_boot} \
-             system next."
-        )),
-        Slot::Active | Slot::Passive | Slot::Recovery => None,
-    }
 }
 
 /// Keeps kairos-agent from overwriting the running system, which is passive.img after an earlier

@@ -60,6 +60,7 @@ pub(super) struct Facts {
     pub(super) api_servers: Vec<KubernetesMinor>,
     /// The versions of the workers that are Ready.
     pub(super) workers: Vec<KubernetesMinor>,
+    pub(super) keeps_kubernetes_minor: bool,
 }
 
 impl Facts {
@@ -86,6 +87,7 @@ pub(super) const CHECKS: &[Check<Function>] = &[
     ),
     ("Linux distribution", Scope::Active, linux_distribution),
     ("Kubernetes downgrade", Scope::Active, kubernetes_downgrade),
+    ("Kubernetes upgrade", Scope::Active, kubernetes_upgrade),
     ("Kubernetes version skew", Scope::Active, kubernetes_skew),
     ("version", Scope::Active, downgrade),
 ];
@@ -270,6 +272,28 @@ fn kubernetes_downgrade(facts: &Facts) -> CheckResult {
     }
 }
 
+/// A tag such as `1.4.2` does not show the updater which Kubernetes an image has. A control-plane
+/// node cannot fall back from a new minor version, so that step needs an administrator and a
+/// backup. A node that only catches up with the control plane needs neither.
+fn kubernetes_upgrade(facts: &Facts) -> CheckResult {
+    let versions = facts
+        .image
+        .kubernetes_minor()
+        .zip(facts.node.kubernetes_minor());
+    match versions {
+        Some((new, old))
+            if facts.keeps_kubernetes_minor && new > old && !facts.api_servers.contains(&new) =>
+        {
+            overridable(
+                OverridableCheck::KubernetesUpgrade,
+                format!("This automatic update would change Kubernetes from {old} to {new}."),
+                format!("Publish an image with {old}, or back up the datastore."),
+            )
+        }
+        _ => Ok(()),
+    }
+}
+
 /// <https://kubernetes.io/releases/version-skew-policy/>
 fn kubernetes_skew(facts: &Facts) -> CheckResult {
     let Some(new) = facts.image.kubernetes_minor() else {
@@ -343,6 +367,7 @@ mod tests {
             },
             partitions: Vec::new(),
             role: NodeRole::Worker,
+            keeps_kubernetes_minor: false,
             api_servers: Vec::new(),
             workers: Vec::new(),
         }

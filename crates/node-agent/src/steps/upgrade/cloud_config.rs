@@ -5,31 +5,36 @@ use std::fs;
 use std::path::Path;
 
 use api_types::agent::UpgradeCode;
+use api_types::text;
 use kairos_host::boot_loader::grub;
+use kairos_host::cloud_config::{MAX_BYTES, has_agent_header, parse};
 use serde::Deserialize;
+use serde_json::Value;
 use walkdir::WalkDir;
 
 use super::checks::{CheckResult, fatal};
+use super::kairos_agent;
 use super::target::Target;
 
 /// The directories that kairos-agent reads on an installed node. A later file overrides an earlier
-/// one. This and the next constants follow `sdk/collector` of kairos-io/kairos.
+/// one. This follows `sdk/collector` of kairos-io/kairos.
 const DIRECTORIES: [&str; 3] = ["etc/kairos", "usr/local/cloud-config", "oem"];
-/// One of these must be among the first [`HEADER_LINES`] lines of a file.
-const HEADERS: [&str; 3] = ["#cloud-config", "#kairos-config", "#node-config"];
-const HEADER_LINES: usize = 10;
-const MAX_FILE_BYTES: u64 = 1 << 20;
 
-#[derive(Deserialize)]
-struct CloudConfig {
-    upgrade: Settings,
-}
-
-#[derive(Deserialize)]
+/// The section `upgrade` of a cloud config.
+#[derive(Default, Deserialize)]
 struct Settings {
     recovery: Option<bool>,
     /// The slot to write. It takes precedence over `recovery`.
     entry: Option<String>,
+}
+
+impl Settings {
+    fn selects_recovery(&self) -> bool {
+        match &self.entry {
+            Some(entry) => entry == "recovery",
+            None => self.recovery == Some(true),
+        }
+    }
 }
 
 /// Checks that GRUB would keep booting the new system. An upgrade changes only `/oem/grubenv`,
@@ -53,46 +58,81 @@ pub(super) fn writes_active(target: &Target<'_>) -> CheckResult {
         .iter()
         .flat_map(|directory| WalkDir::new(root.join(directory)).sort_by_file_name())
         .flatten();
-    // For each setting, the last file that has it, and whether it selects the recovery system.
-    let mut by_flag = None;
-    let mut by_entry = None;
+    let name = |path: &Path| format!("/{}", path.strip_prefix(&root).unwrap_or(path).display());
+    let mut merged = Settings::default();
+    // For each setting, the last file that has it.
+    let mut with_flag = None;
+    let mut with_entry = None;
     for file in files {
         let Some(settings) = read(file.path()) else {
-            continue;
+            return ask_agent(target, &name(file.path()));
         };
-        if let Some(recovery) = settings.recovery {
-            by_flag = Some((file.path().to_owned(), recovery));
+        if settings.recovery.is_some() {
+            merged.recovery = settings.recovery;
+            with_flag = Some(name(file.path()));
         }
-        if let Some(entry) = settings.entry {
-            by_entry = Some((file.into_path(), entry == "recovery"));
+        if settings.entry.is_some() {
+            merged.entry = settings.entry;
+            with_entry = Some(name(file.path()));
         }
     }
-    let Some((path, true)) = by_entry.or(by_flag) else {
-        return Ok(());
-    };
+    match with_entry.or(with_flag) {
+        Some(file) if merged.selects_recovery() => redirected(&file),
+        _ => Ok(()),
+    }
+}
+
+/// Lets kairos-agent read the cloud configs, because it uses a part of some files with a mistake.
+fn ask_agent(target: &Target<'_>, unreadable: &str) -> CheckResult {
+    let printed = kairos_agent::upgrade_settings(target.commands);
+    match printed.and_then(|text| settings(&parse(&text).ok()?)) {
+        Some(settings) if settings.selects_recovery() => {
+            redirected(&format!("{unreadable} or another cloud config"))
+        }
+        Some(_) => Ok(()),
+        None => fatal(
+            UpgradeCode::Redirected,
+            format!(
+                "{unreadable} of the node is not a valid cloud config, and kairos-agent does not \
+                 tell which system it would write."
+            ),
+            "Correct or remove that file, and retry.",
+        ),
+    }
+}
+
+fn redirected(file: &str) -> CheckResult {
     fatal(
         UpgradeCode::Redirected,
         format!(
-            "/{} of the node makes kairos-agent write the recovery system instead of the active \
-             one.",
-            path.strip_prefix(&root).unwrap_or(&path).display()
+            "{file} of the node makes kairos-agent write the recovery system instead of the active \
+             one."
         ),
         "Remove upgrade.recovery and upgrade.entry from that file, and retry.",
     )
 }
 
-/// Returns `None` if the file has no upgrade settings, or if kairos-agent ignores the file. Parse
-/// errors are not logged, because they quote the file, which may contain passwords.
+/// Returns the settings that kairos-agent takes from a file, or `None` if they are unknown.
 fn read(path: &Path) -> Option<Settings> {
-    let is_yaml = matches!(path.extension()?.to_str()?, "yaml" | "yml");
-    let file = path.metadata().ok()?;
-    if !is_yaml || !file.is_file() || file.len() > MAX_FILE_BYTES {
-        return None;
+    let is_yaml = path
+        .extension()
+        .is_some_and(|extension| extension == "yaml" || extension == "yml");
+    if !is_yaml {
+        return Some(Settings::default());
     }
-    let text = fs::read_to_string(path).ok()?;
-    text.lines()
-        .take(HEADER_LINES)
-        .find(|line| HEADERS.contains(&line.trim_end()))?;
-    let config: CloudConfig = serde_saphyr::from_str(&text).ok()?;
-    Some(config.upgrade)
+    let file = path.metadata().ok()?;
+    if !file.is_file() || file.len() > MAX_BYTES as u64 {
+        return Some(Settings::default());
+    }
+    let bytes = fs::read(path).ok()?;
+    // kairos-agent looks for the header in the bytes, so a byte order mark hides it.
+    if !has_agent_header(&String::from_utf8_lossy(&bytes)) {
+        return Some(Settings::default());
+    }
+    settings(&parse(&text::decode(&bytes).ok()?).ok()?["upgrade"])
+}
+
+fn settings(section: &Value) -> Option<Settings> {
+    let settings = Option::<Settings>::deserialize(section).ok()?;
+    Some(settings.unwrap_or_default())
 }

@@ -17,7 +17,7 @@ use super::target::Target;
 use crate::steps::Failure;
 
 /// Records the ID of the running system before the first upgrade of a boot can move or delete it.
-const RUNNING_ID_FILE: &str = "run/kairos-upgrade-running";
+pub(super) const RUNNING_ID_FILE: &str = "run/kairos-upgrade-running";
 
 /// The result of one check. Each text is a sentence.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub(super) type Warnings = Vec<String>;
 pub(super) struct SlotsBefore {
     pub(super) active: Option<ImageId>,
     passive: Option<ImageId>,
-    running: Option<ImageId>,
+    pub(super) running: Option<ImageId>,
 }
 
 impl SlotsBefore {
@@ -128,9 +128,7 @@ pub(super) fn conclude(
 ) -> Result<Warnings, Failure> {
     let failure = |mut result: StepResult, remedy: &str| {
         result.text = format!("{} {}", result.text, before.describe(target));
-        Err(result
-            .with_next_step(format!("Do not reboot it. {remedy}"))
-            .into())
+        Err(result.with_next_step(remedy).into())
     };
     let check = OverridableCheck::UnconfirmedBoot;
     let mut warnings = Vec::new();

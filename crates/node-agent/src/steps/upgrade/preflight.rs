@@ -152,6 +152,7 @@ fn facts(target: &Target<'_>) -> anyhow::Result<Facts> {
         role: target.role()?,
         api_servers: versions(ENV_API_SERVER_VERSIONS)?,
         workers: versions(ENV_WORKER_VERSIONS)?,
+        keeps_kubernetes_minor: target.options.keeps_kubernetes_minor,
     })
 }
 
@@ -222,7 +223,7 @@ fn reject(target: &Target<'_>, mut rejections: Vec<Rejection>) -> Result<(), Fai
 fn preview(target: &Target<'_>) -> anyhow::Result<StepResult> {
     let mut sentences = vec!["The node can be upgraded.".to_owned()];
     sentences.extend(watchdog::blocker(target)?.map(watchdog::describe));
-    sentences.extend(passive_boot::warnings(&target.node_root));
+    sentences.extend(passive_boot::arguments_warning(&target.node_root));
     sentences.extend(space::image_disk_warning(target));
     sentences.extend(target.rollback_advice());
     Ok(StepResult::plain(sentences.join(" ")))

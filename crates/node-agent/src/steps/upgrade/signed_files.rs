@@ -35,6 +35,8 @@ const INSTALL_MODE: &str = "install-mode";
 pub(super) struct SignedFiles {
     running: RunningSystem,
     new: NewSystem,
+    /// The main UKI of the new system.
+    pub(super) uki: PeFile,
     /// The PCR policy of the new system.
     policy: String,
     /// Whether the new system has the release file of the image.
@@ -86,8 +88,25 @@ impl SignedFiles {
         Ok(Self {
             running,
             new,
+            uki,
             policy,
             release,
+        })
+    }
+
+    /// Returns `true` if the node already runs these files from its active slot.
+    pub(super) fn is_running(&self) -> bool {
+        self.policy == self.running.policy && self.running.slot == Slot::Active
+    }
+
+    /// Returns the slot with the system that is the previous one after the installation.
+    pub(super) fn previous_slot(&self, target: &Target<'_>) -> anyhow::Result<Slot> {
+        let keeps_passive =
+            self.is_running() && target.boot_loader().next_boot()? != Slot::Recovery;
+        Ok(if keeps_passive {
+            Slot::Passive
+        } else {
+            self.running.slot
         })
     }
 
@@ -95,7 +114,7 @@ impl SignedFiles {
     /// and to interrupt at any point.
     pub(super) fn install(&self, target: &Target<'_>) -> anyhow::Result<(SlotsBefore, Findings)> {
         let loader = SystemdBoot::new(&target.node_root);
-        let is_running = self.policy == self.running.policy && self.running.slot == Slot::Active;
+        let is_running = self.is_running();
         let next_boot = target.boot_loader().next_boot()?;
         // If the node already runs these files from its active slot, they must not replace the
         // previous system too. After a rollback without its reboot, only the active slot is written

@@ -218,18 +218,8 @@ impl<'a> Target<'a> {
         Ok(String::from_utf8_lossy(&table).into_owned())
     }
 
-    /// Returns `true` if the file of the running system is now passive.img. On a node that has
-    /// booted its active image, this means that an upgrade in this boot has put a new one in its
-    /// place.
     pub(super) fn was_moved_to_passive(&self) -> bool {
-        fs::read_dir(self.image_root.join("sys/block"))
-            .into_iter()
-            .flatten()
-            .flatten()
-            .any(|device| {
-                let file = fs::read_to_string(device.path().join("loop/backing_file"));
-                file.is_ok_and(|file| file.trim_end().ends_with("/cOS/passive.img"))
-            })
+        was_moved_to_passive(&self.image_root)
     }
 
     /// Returns a recommendation to roll back if the passive image has the requested version, unless
@@ -253,4 +243,17 @@ impl<'a> Target<'a> {
             )
         })
     }
+}
+
+/// Returns `true` if the file of the running system is now passive.img. On a node that has booted
+/// its active image, this means that an upgrade in this boot has put a new one in its place.
+pub(super) fn was_moved_to_passive(container_root: &HostRoot) -> bool {
+    fs::read_dir(container_root.join("sys/block"))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .any(|device| {
+            let file = fs::read_to_string(device.path().join("loop/backing_file"));
+            file.is_ok_and(|file| file.trim_end().ends_with("/cOS/passive.img"))
+        })
 }

@@ -5,7 +5,7 @@ use kairos_host::boot::BootState;
 
 use super::target::{Comparison, Target};
 use crate::host::image_files::ImageFiles;
-use crate::host::notes::{Note, Notes, Verification};
+use crate::host::notes::{GATEWAY_REPORT, Note, Notes, Verification};
 use crate::steps::Failure;
 use crate::steps::control_plane::{self, ComponentList};
 use crate::steps::watchdog::{GatewayCheck, wait_for_gateway};
@@ -108,6 +108,11 @@ pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
         Err(error) => Some(control_plane::unchecked_warning(&error)),
     };
     let gateway = wait_for_gateway(target.container, node);
+    if gateway == GatewayCheck::Unreadable {
+        let cause = "The watchdog's report about the gateway cannot be read.";
+        let next_step = format!("Check {GATEWAY_REPORT} and the gateway on the node, and retry.");
+        return failure(UpgradeCode::Unproven, cause, &next_step);
+    }
     if gateway == GatewayCheck::Lost {
         let previous = Some(notes.quote(Note::PreviousVersion))
             .filter(|version| !version.is_empty() && version != new);
