@@ -18,18 +18,19 @@
 //! ```
 //!
 //! An annotation without a [`Fallback`] belongs to a claim, and ends with it at the latest. One
-//! with a `Fallback` outlives its claim and its NodeOp, so that a retry cannot cancel the fallback
-//! of a node on which nothing can run. Once it has a time, it outlives the upgrade too. It ends
-//! when a verification passes, when a new image is written, or when [`review`] says so.
+//! with a `Fallback` outlives its claim, its NodeOp and its upgrade, so that neither a retry nor a
+//! deletion makes a node keep an image that nothing has verified. It ends when a verification
+//! passes, when the image is cancelled or replaced, or when [`review`] says so.
 //!
 //! What must stay true: the watchdog reboots without a drain. So the annotation has to go whenever
-//! the node is given Pods that could run elsewhere. It stays if the node is uncordoned only because
-//! its Pods have no other node.
+//! a node that runs the image is given Pods that could run elsewhere. It stays if the node is
+//! uncordoned only because its Pods have no other node, or has yet to boot the image.
 
 use api_types::NodeExt as _;
+use api_types::agent::{UpgradeOptions, WatchdogBlocker, code_of, watchdog_seconds};
 use api_types::detection::current_boot_state;
 use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_PENDING_VERIFICATION};
-use api_types::nodeop::{FallbackPhase, NodeFallback};
+use api_types::nodeop::{ExpectedWatchdog, FallbackPhase, NodeFallback, NodeOp};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -52,13 +53,13 @@ pub(crate) struct PendingVerification {
     /// A hash of the versions that the kubelet has reported with the previous image.
     #[serde(default)]
     pub previous: String,
-    /// Set once the node has failed after its reboot.
+    /// Set once the node has failed, or its operation is being deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback: Option<Fallback>,
 }
 
 /// The fallback that a failed node is waiting for.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Fallback {
     /// The image that was not verified.
@@ -75,8 +76,8 @@ pub(crate) struct Fallback {
     /// A hash of the versions that the kubelet reports with that image. `None` until the node is
     /// known to have booted it.
     pub versions: Option<String>,
-    /// When the watchdog is expected to act. `None` if the node has not come back from its reboot,
-    /// in which case `boot_id` is the boot before the upgrade.
+    /// When the watchdog is expected to act. `None` if the node has not come up in a new boot, in
+    /// which case `boot_id` is the boot before the upgrade.
     pub time: Option<Time>,
     /// `true` if the node had the cordon of an administrator when it failed. Unlike an operation's
     /// cordon, that leaves no trace when it is removed.
@@ -93,6 +94,10 @@ impl Fallback {
             time: ready_since.and_then(|since| since.checked_add(wait).ok().map(Time)),
             ..self
         }
+    }
+
+    fn awaits_boot(&self, node: &Node) -> bool {
+        self.time.is_none() && node.is_ready() && node.boot_id() == Some(&self.boot_id)
     }
 
     /// Returns what the status of the node says about this fallback.
@@ -115,10 +120,17 @@ impl PendingVerification {
     }
 
     /// Reads the annotation. The watchdog obeys any value, so one that cannot be parsed counts as
-    /// an annotation without a fallback.
+    /// a fallback at an unknown time. It lasts until the annotation is replaced or removed.
     pub(crate) fn from_node(node: &Node) -> Option<Self> {
         let value = annotation(node, ANNOTATION_PENDING_VERIFICATION)?;
-        Some(serde_json::from_str(value).unwrap_or_default())
+        Some(serde_json::from_str(value).unwrap_or_else(|_| Self {
+            fallback: Some(Fallback {
+                is_assumed: true,
+                boot_id: node.boot_id().unwrap_or_default().to_owned(),
+                ..Fallback::default()
+            }),
+            ..Self::default()
+        }))
     }
 
     /// Returns the value of the annotation.
@@ -137,6 +149,36 @@ pub(crate) fn fallback(node: &Node) -> Option<Fallback> {
 pub(crate) fn fallback_time(node: &Node) -> Option<Timestamp> {
     let fallback = fallback(node).filter(|fallback| node.boot_id() == Some(&fallback.boot_id))?;
     Some(fallback.time?.0)
+}
+
+/// Returns the watchdog of a node whose command has succeeded with this report. A missing report is
+/// no proof that the node has none: the operator would then tell it to keep an image that fails.
+pub(crate) fn expected_watchdog(
+    node_op: &NodeOp,
+    report: Option<&str>,
+) -> Option<ExpectedWatchdog> {
+    if let Some(seconds) = report.and_then(watchdog_seconds) {
+        return Some(ExpectedWatchdog {
+            seconds,
+            assumed: false,
+        });
+    }
+    if report.and_then(code_of::<WatchdogBlocker>).is_some() || !node_op.purpose().boots_new_image()
+    {
+        return None;
+    }
+    let verify_timeout = node_op.spec.verify.as_ref()?.active_deadline_seconds;
+    let seconds = UpgradeOptions::from_command(&node_op.spec.command)?
+        .watchdog_seconds(verify_timeout.try_into().ok()?)?;
+    Some(ExpectedWatchdog {
+        seconds: seconds.try_into().ok()?,
+        assumed: true,
+    })
+}
+
+/// Returns `true` if the node has yet to boot the image from which it would fall back.
+pub(crate) fn awaits_boot(node: &Node) -> bool {
+    fallback(node).is_some_and(|fallback| fallback.awaits_boot(node))
 }
 
 /// What has become of the fallback of a node.
@@ -173,6 +215,9 @@ pub(crate) fn review(node: &Node, fallback: &Fallback, previous: &str, now: Time
         let restarted = |versions| {
             let fallback = Fallback {
                 versions,
+                // An uncordon before the boot has said nothing about the image.
+                has_foreign_cordon: fallback.has_foreign_cordon
+                    && (fallback.time.is_some() || node.is_cordoned()),
                 ..fallback.clone()
             };
             Review::Restarted(fallback.in_current_boot(node, Some(now)))
@@ -186,6 +231,9 @@ pub(crate) fn review(node: &Node, fallback: &Fallback, previous: &str, now: Time
             }
             failed => restarted(failed.clone()),
         };
+    }
+    if fallback.awaits_boot(node) {
+        return Review::Unchanged;
     }
     let had_cordon =
         fallback.has_foreign_cordon || annotation(node, ANNOTATION_CORDONED_BY).is_some();

@@ -1,8 +1,10 @@
 use fake_apiserver::merge;
+use serde_json::{Value, json};
 
 use super::*;
+use crate::annotations::writer;
 use crate::state::observed::trim_node;
-use crate::testing::{World, as_read, node_path, parse, plain};
+use crate::testing::{World, as_read, at, node_path, parse, plain};
 
 const OWN: &str = "shop/rollout@uid-2";
 const OTHER: &str = "shop/rollout@uid-1";
@@ -29,9 +31,21 @@ fn patched(node: &Node, patch: &Value) -> Node {
     as_read(&node)
 }
 
+/// Returns the patch and the result of a transition.
+fn plan<T>(node: &Node, transition: impl FnOnce(&mut NodeRecord<'_>) -> T) -> (Option<Value>, T) {
+    let mut record = NodeRecord::new(node, at(0));
+    let result = transition(&mut record);
+    (record.patch(), result)
+}
+
+fn claim_patch(node: &Node, scheduling: Scheduling) -> Value {
+    let (patch, ()) = plan(node, |record| record.claim(&owner(OWN), scheduling));
+    patch.unwrap()
+}
+
 #[test]
 fn one_patch_claims_and_cordons() {
-    let patch = claim_patch(&node(None, None, false), &owner(OWN), Scheduling::Cordon);
+    let patch = claim_patch(&node(None, None, false), Scheduling::Cordon);
     let annotations = json!({ANNOTATION_CLAIMED_BY: OWN, ANNOTATION_CORDONED_BY: OWN});
     let metadata = json!({"uid": "u", "resourceVersion": "7",
         "labels": {LABEL_OPERATION: "rollout"}, "annotations": annotations});
@@ -55,7 +69,7 @@ fn claim_keeps_owner_of_existing_cordon() {
         } else {
             Scheduling::Unchanged
         };
-        let patch = claim_patch(&before, &owner(OWN), scheduling);
+        let patch = claim_patch(&before, scheduling);
         let after = patched(&before, &patch);
         let found = annotation(&after, ANNOTATION_CORDONED_BY);
         assert_eq!(found, cordoned_by, "{before:?}");
@@ -65,9 +79,7 @@ fn claim_keeps_owner_of_existing_cordon() {
 
 #[test]
 fn release_removes_only_own_claim_and_cordon() {
-    let release = |node: &Node, cordon| {
-        plan_release(node, &owner(OWN), Claim::Remove(RecordChange::Keep), cordon).patch
-    };
+    let release = |node: &Node, cordon| plan(node, |record| record.release(&owner(OWN), cordon)).0;
     let ours = node(Some(OWN), Some(OWN), true);
     let patch = release(&ours, Cordon::RemoveOwn).unwrap();
     let annotations = json!({ANNOTATION_CLAIMED_BY: null, ANNOTATION_CORDONED_BY: null});
@@ -108,14 +120,9 @@ fn release_returns_remaining_cordon() {
         (None, Cordon::TakeOver, None, Some(Administrator)),
     ] {
         let node = node(before, Some(OWN), true);
-        let release = plan_release(
-            &node,
-            &owner(OWN),
-            Claim::Remove(RecordChange::Keep),
-            cordon,
-        );
-        assert_eq!(release.cordon, remaining, "{before:?} {cordon:?}");
-        let node = patched(&node, &release.patch.unwrap());
+        let (patch, found) = plan(&node, |record| record.release(&owner(OWN), cordon));
+        assert_eq!(found, remaining, "{before:?} {cordon:?}");
+        let node = patched(&node, &patch.unwrap());
         assert_eq!(cordoned_by(&node), after.map(owner));
         assert_eq!(node.is_cordoned(), remaining.is_some());
     }
@@ -192,38 +199,13 @@ async fn claim_publishes_event_only_if_it_cordons() {
         } else {
             Scheduling::Unchanged
         };
-        let is_claimed = claim(
-            world.context(),
-            &node,
-            &owner(OWN),
-            scheduling,
-            RecordChange::Keep,
-            Verification::Unchanged,
-        )
-        .await;
-        assert!(is_claimed.unwrap());
+        let claimed = writer::update_from(world.context(), &node, |record| {
+            record.claim(&owner(OWN), scheduling);
+        });
+        claimed.await.unwrap().unwrap();
         assert_eq!(world.claim_and_cordon("a"), (true, was_cordoned || cordon));
         assert_eq!(notes(&world), expected, "{was_cordoned} {cordon}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn changed_node_is_not_claimed() {
-    let stale = node(None, None, false);
-    let newer = json!({"metadata": {"resourceVersion": "8", "labels": {"pool": "other"}}});
-    let world = world_with(&patched(&stale, &newer));
-    let is_claimed = claim(
-        world.context(),
-        &stale,
-        &owner(OWN),
-        Scheduling::Cordon,
-        RecordChange::Keep,
-        Verification::Unchanged,
-    )
-    .await;
-    assert!(!is_claimed.unwrap());
-    assert_eq!(world.claim_and_cordon("a"), (false, false));
-    assert_eq!(notes(&world), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -235,8 +217,8 @@ async fn release_publishes_event_only_if_it_uncordons() {
         (false, Cordon::RemoveOwn, &[]),
     ] {
         let world = world_with(&node(Some(OWN), Some(OWN), was_cordoned));
-        let released = release(world.context(), "a", &owner(OWN), cordon, |_| {
-            RecordChange::Keep
+        let released = writer::update(world.context(), "a", |record| {
+            record.release(&owner(OWN), cordon)
         })
         .await;
         released.unwrap();
@@ -254,44 +236,24 @@ async fn each_operation_gets_its_own_event() {
     assert_eq!(notes(&world).len(), 2);
 }
 
-#[tokio::test(start_paused = true)]
-async fn uncordon_keeps_claim() {
-    let world = world_with(&node(Some(OTHER), Some(OWN), true));
-    uncordon(world.context(), "a", &owner(OWN)).await.unwrap();
-    assert_eq!(world.claim_and_cordon("a"), (true, false));
+#[test]
+fn uncordon_keeps_claim() {
+    let before = node(Some(OTHER), Some(OWN), true);
+    let (patch, ()) = plan(&before, |record| record.uncordon(&owner(OWN)));
+    let after = patched(&before, &patch.unwrap());
+    assert_eq!(claimed_by(&after), Some(owner(OWN)));
+    assert!(!after.is_cordoned());
 }
 
-#[tokio::test(start_paused = true)]
-async fn cordon_is_forgotten_only_once_removed() {
+#[test]
+fn cordon_is_forgotten_only_once_removed() {
     for (is_cordoned, expected) in [(false, None), (true, Some(OWN))] {
-        let world = world_with(&node(Some(OWN), Some(OWN), is_cordoned));
-        let forgotten = forget_cordon(world.context(), "a", &owner(OWN)).await;
-        forgotten.unwrap();
-        let node: Node = as_read(&world.get(&node_path("a")));
-        assert_eq!(annotation(&node, ANNOTATION_CORDONED_BY), expected);
-        assert_eq!(world.claim_and_cordon("a"), (true, is_cordoned));
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn release_retries_only_conflicts_up_to_limit() {
-    for (code, attempts) in [(409, MAX_ATTEMPTS), (404, MAX_ATTEMPTS), (403, 1)] {
-        let world = world_with(&node(Some(OWN), Some(OWN), true));
-        world.reject("PATCH /api/v1/nodes/a", code);
-        let released = release(world.context(), "a", &owner(OWN), Cordon::RemoveOwn, |_| {
-            RecordChange::Keep
-        })
-        .await;
-        released.unwrap_err();
-        let requests = world.server.requests();
-        assert_eq!(
-            requests
-                .iter()
-                .filter(|call| call.method == "PATCH")
-                .count(),
-            attempts,
-            "{code}"
-        );
+        let before = node(Some(OWN), Some(OWN), is_cordoned);
+        let (patch, ()) = plan(&before, |record| record.forget_cordon(&owner(OWN)));
+        let after = patched(&before, &patch.unwrap_or(json!({})));
+        assert_eq!(annotation(&after, ANNOTATION_CORDONED_BY), expected);
+        assert_eq!(claimed_by(&after), Some(owner(OWN)));
+        assert_eq!(after.is_cordoned(), is_cordoned);
     }
 }
 
@@ -316,16 +278,11 @@ async fn claim_survives_only_a_heartbeat() {
         let world = world_with(&patched(&checked, &change));
         checked.metadata.resource_version = Some("0".to_owned());
         let owner = owner(OWN);
-        let result = claim(
-            world.context(),
-            &checked,
-            &owner,
-            Scheduling::Cordon,
-            RecordChange::Keep,
-            Verification::Unchanged,
-        )
-        .await;
-        assert_eq!(result.unwrap(), expected, "{change}");
+        let result = writer::update_from(world.context(), &checked, |record| {
+            record.claim_as_checked(&checked, &owner, Scheduling::Cordon)
+        });
+        assert_eq!(result.await.unwrap() == Some(true), expected, "{change}");
+        assert_eq!(notes(&world).len(), usize::from(expected), "{change}");
         let stored: Node = as_read(&world.get(&node_path("a")));
         assert_eq!(claimed_by(&stored) == Some(owner), expected, "{change}");
     }
