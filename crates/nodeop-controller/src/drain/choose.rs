@@ -3,18 +3,28 @@
 use std::collections::BTreeSet;
 
 use api_types::PodExt as _;
-use api_types::nodeop::NodeReason;
+use api_types::nodeop::{KeptVolume, NodeReason, NodeStatus};
 use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use operator_runtime::names::truncate;
 
 use super::facts::Facts;
+use super::local_data::possible_data_dirs;
+use super::needs::Need;
 use super::pdb;
-use super::pod::{RemainingPod, describe_pods, pvc_names};
+use super::pod::{RemainingPod, describe_pods, full_name, pvc_names};
 use super::rules::{PodAction, Rule};
+use crate::state::entry::{MAX_MESSAGE_BYTES, set_warning};
 use crate::workloads::pods::is_late;
 use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of Pods that the warning about a restart in place names.
 const KEPT_PODS_SHOWN: usize = 10;
+/// The room for their names in that warning, in bytes.
+const MAX_NAMES_BYTES: usize = MAX_MESSAGE_BYTES - 100;
+/// Maximum number of volumes that a node's entry records, and the size of each one's name in bytes.
+const MAX_KEPT_VOLUMES: usize = 30;
+const MAX_VOLUME_BYTES: usize = 150;
 
 /// The Pods of a node, grouped by what the drain does with them. Ignored Pods are omitted.
 #[derive(Debug, Default)]
@@ -155,10 +165,25 @@ impl PodChoice {
             self.kept.0.push(KeptPod {
                 left,
                 rule,
+                volume: kept_volume(pod, rule, facts),
                 own_deployment: facts.target.own_deployment(pod),
             });
         }
     }
+}
+
+/// Returns the volume for whose sake the Pod stays.
+fn kept_volume(pod: &Pod, rule: Rule, facts: &Facts<'_>) -> Option<KeptVolume> {
+    let volume = if rule == Rule::KeptByOption {
+        Need::EmptyDir(possible_data_dirs(pod).last()?.name.clone()).volume()?
+    } else {
+        facts.constraints.need(pod)?.volume()?
+    };
+    Some(KeptVolume {
+        pod: full_name(pod),
+        uid: pod.uid()?,
+        volume: truncate(&volume, MAX_VOLUME_BYTES),
+    })
 }
 
 /// A Pod that will restart in place.
@@ -166,6 +191,7 @@ impl PodChoice {
 pub(super) struct KeptPod {
     pub left: RemainingPod,
     rule: Rule,
+    volume: Option<KeptVolume>,
     /// The Deployment of this operator to which the Pod belongs, if any.
     own_deployment: Option<&'static str>,
 }
@@ -181,37 +207,76 @@ impl KeptPods {
         self
     }
 
-    /// Returns a message that names the Pods that will restart in place, with this operator's own
-    /// Pods last. Returns `None` if there are no such Pods.
-    pub(crate) fn message(&self) -> Option<String> {
-        let mut kept: Vec<&KeptPod> = self.0.iter().collect();
-        kept.sort_unstable_by_key(|kept| (kept.own_deployment, &kept.left));
-        let mut names: Vec<_> = kept
+    /// Returns messages that together name all Pods that will restart in place.
+    pub(crate) fn messages(&self) -> Vec<String> {
+        self.pages()
             .iter()
-            .take(KEPT_PODS_SHOWN)
-            .map(|KeptPod { left, .. }| format!("{} ({})", left.pod, left.why))
-            .collect();
-        if kept.len() > KEPT_PODS_SHOWN {
-            names.push(format!("and {} more", kept.len() - KEPT_PODS_SHOWN));
-        }
-        let names = names.join(", ");
-        match kept.len() {
-            0 => None,
-            1 => Some(format!(
-                "1 Pod restarts in place when the node reboots: {names}"
-            )),
-            count => Some(format!(
-                "{count} Pods restart in place when the node reboots: {names}"
-            )),
-        }
+            .map(|page| announce(page, page.len()))
+            .collect()
     }
 
-    /// Logs each Pod with its rule.
-    pub(crate) fn log(&self) {
-        for KeptPod { left, rule, .. } in &self.0 {
-            let pod = &left.pod;
-            let why = rule.why();
-            tracing::info!(pod, rule = <&str>::from(rule), why, "kept a pod");
+    /// Records the Pods in the node's entry, and logs them if they are new. Returns whether the
+    /// entry has changed.
+    pub(crate) fn record(&self, entry: &mut NodeStatus) -> bool {
+        let volumes: Vec<KeptVolume> = self
+            .sorted()
+            .iter()
+            .filter_map(|kept| kept.volume.clone())
+            .take(MAX_KEPT_VOLUMES)
+            .collect();
+        let has_other_volumes = entry.internal.kept_volumes != volumes;
+        entry.internal.kept_volumes = volumes;
+        let message = self
+            .pages()
+            .first()
+            .map(|page| announce(page, self.0.len()));
+        let has_other_pods = set_warning(entry, NodeReason::PodsKept, message.as_deref());
+        if has_other_pods {
+            for KeptPod { left, rule, .. } in &self.0 {
+                let pod = &left.pod;
+                let why = rule.why();
+                tracing::info!(pod, rule = <&str>::from(rule), why, "kept a pod");
+            }
         }
+        has_other_pods || has_other_volumes
     }
+
+    /// Returns the Pods, with this operator's own Pods last.
+    fn sorted(&self) -> Vec<&KeptPod> {
+        let mut kept: Vec<&KeptPod> = self.0.iter().collect();
+        kept.sort_unstable_by_key(|kept| (kept.own_deployment, &kept.left));
+        kept
+    }
+
+    /// Names each Pod with why it stays, in groups that fit into one message.
+    fn pages(&self) -> Vec<Vec<String>> {
+        let mut pages: Vec<Vec<String>> = Vec::new();
+        for KeptPod { left, .. } in self.sorted() {
+            let name = format!("{} ({})", left.pod, left.why);
+            let has_room = |page: &[String]| {
+                page.len() < KEPT_PODS_SHOWN && page.join(", ").len() + name.len() < MAX_NAMES_BYTES
+            };
+            match pages.last_mut() {
+                Some(page) if has_room(page) => page.push(name),
+                _ => pages.push(vec![name]),
+            }
+        }
+        pages
+    }
+}
+
+/// Returns the message that `count` Pods restart in place, of which these are named.
+fn announce(named: &[String], count: usize) -> String {
+    let subject = match count {
+        1 => "1 Pod restarts".to_owned(),
+        _ => format!("{count} Pods restart"),
+    };
+    let more = match count - named.len() {
+        0 => String::new(),
+        more => format!(", and {more} more"),
+    };
+    format!(
+        "{subject} in place when the node reboots: {}{more}",
+        named.join(", ")
+    )
 }

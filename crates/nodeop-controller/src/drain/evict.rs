@@ -2,7 +2,8 @@
 //!
 //! Pods leave before the Pods that they may depend on. The first wave has the Pods that can move,
 //! and the second wave has the pinned Pods, such as a database on a local volume. In each wave, the
-//! critical Pods go last, because they provide storage or DNS. That makes four [`Stage`]s.
+//! critical Pods go last, because they provide storage or DNS. With two for admission webhooks,
+//! which have to admit the replacements of the others, that makes six [`Stage`]s.
 //!
 //! A stage starts when each Pod of the earlier stages is gone or has been denied. It does not wait
 //! for denied Pods: [Longhorn's PDB], for example, stays closed until the volumes of the later
@@ -10,10 +11,17 @@
 //! `workloads::before_command`. And it waits for a Job whose PDB keeps it on the node, because that
 //! may be the backup of a pinned database.
 //!
+//! The only Ready Pod of an admission webhook has its own stage. If the webhook fails closed, that
+//! stage does not wait, because the replacements of the others are at worst created later. If it
+//! fails open, the stage even waits for denied Pods, except for those of storage, and the second
+//! wave waits until the webhook is back. An unready Pod of a webhook does not wait, because no
+//! other Pod may be replaced until it has moved. Nor do several Ready ones, which take turns.
+//!
 //! [Longhorn's PDB]: https://github.com/longhorn/longhorn-manager/blob/002a6a67e4/controller/instance_manager_controller.go
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::PodExt as _;
 use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -25,10 +33,12 @@ use operator_runtime::names::truncate;
 use operator_runtime::webhook;
 use tokio::time::Instant;
 
+use super::last_ready::replacement_timeout;
 use super::pdb;
 use super::plan::DrainPlan;
 use super::pod::{RemainingPod, describe_pods};
 use super::rules::{PodAction, Rule};
+use super::webhooks::Webhooks;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
@@ -36,6 +46,8 @@ use crate::state::explanation::Explanation;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 use crate::workloads::before_command::DrainState;
+use crate::workloads::record::RecordedWorkloads;
+use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of evictions of one node that are in flight.
 const EVICTIONS_IN_FLIGHT: usize = 8;
@@ -47,6 +59,7 @@ const MAX_DENIAL_BYTES: usize = 250;
 const CAUSE_PDB: &str = "DisruptionBudget";
 /// The explanation for a Pod whose eviction got a 429 with `Retry-After`.
 const THROTTLED: &str = "the API server is throttling evictions";
+const AWAITS_WEBHOOK: &str = "its replacement needs an admission webhook that is still starting";
 const NOT_EVICTED_YET: &str = "not evicted yet";
 /// Priority classes of Pods that others depend on, such as storage and DNS.
 const CRITICAL_CLASSES: [&str; 2] = ["system-cluster-critical", "system-node-critical"];
@@ -62,17 +75,27 @@ pub(crate) enum Waves {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     Movable,
+    WebhookFailingClosed,
     MovableCritical,
+    WebhookFailingOpen,
     Pinned,
     PinnedCritical,
 }
 
 impl Stage {
-    fn for_pod(pod: &Pod, rule: Rule) -> Self {
+    fn for_pod(pod: &Pod, rule: Rule, webhooks: &Webhooks, recorded: &ReadyCounts) -> Self {
+        let has_other_replicas =
+            Workload::for_pod(pod).is_some_and(|workload| recorded.get(&workload) > Some(&1));
+        let carries_webhook =
+            pod.is_available() && !has_other_replicas && webhooks.are_served_by(pod);
         match (
             rule.action() == PodAction::EvictInSecondWave,
             is_critical(pod),
         ) {
+            (false, _) if carries_webhook && webhooks.fail_open_without(pod) => {
+                Self::WebhookFailingOpen
+            }
+            (false, false) if carries_webhook => Self::WebhookFailingClosed,
             (false, false) => Self::Movable,
             (false, true) => Self::MovableCritical,
             (true, false) => Self::Pinned,
@@ -87,8 +110,9 @@ impl Stage {
     /// Returns what the status says about a Pod whose stage has not started.
     fn why_deferred(self) -> &'static str {
         match self {
-            Self::Movable => NOT_EVICTED_YET,
+            Self::Movable | Self::WebhookFailingClosed => NOT_EVICTED_YET,
             Self::MovableCritical => "it is critical, so it is evicted last",
+            Self::WebhookFailingOpen => "it serves an admission webhook, so it is evicted last",
             Self::Pinned | Self::PinnedCritical => {
                 "it fits no other node, so it is evicted after the Pods that do"
             }
@@ -151,6 +175,8 @@ impl DrainPlan {
         let node = name(live);
         let context = reconcile.context;
         let choice = &self.choice;
+        let recorded = RecordedWorkloads::from_node(live).ready;
+        let (webhooks, is_webhook_starting) = self.webhooks(reconcile, &recorded, waves).await?;
         // The drains of other nodes may be waiting for the memory that this plan has reserved, so
         // stop sending evictions after half the request timeout.
         let deadline = Instant::now() + context.requests.timeout / 2;
@@ -160,7 +186,7 @@ impl DrainPlan {
             let stage = if pdb::keeps_until_finished(&self.pdbs, pod) {
                 Stage::Movable
             } else {
-                Stage::for_pod(pod, *rule)
+                Stage::for_pod(pod, *rule, &webhooks, &recorded)
             };
             stages.entry(stage).or_default().push(eviction);
         }
@@ -168,7 +194,7 @@ impl DrainPlan {
         let awaits_replacement = choice
             .last_ready
             .iter()
-            .map(|(pod, _)| Stage::for_pod(pod, Rule::LastReady))
+            .map(|(pod, _)| Stage::for_pod(pod, Rule::LastReady, &webhooks, &recorded))
             .min();
         let mut left = [&*choice.ending, &choice.held, &choice.forbidden].concat();
         let is_any_leaving = |left: &[RemainingPod]| left.iter().any(|left| !left.is_blocked);
@@ -177,13 +203,22 @@ impl DrainPlan {
             && choice.last_ready.is_empty()
             && stages.keys().all(|stage| stage.is_second_wave());
 
+        let has_webhook_clients = stages
+            .range(..Stage::WebhookFailingOpen)
+            .flat_map(|(_, pods)| pods)
+            .any(|(pod, _)| !pdb::may_await_detach(&self.pdbs, pod));
+
         let mut deferred = Vec::new();
         for (stage, pods) in stages {
-            let must_wait = (stage != Stage::Movable && is_any_leaving(&left))
-                || awaits_replacement.is_some_and(|earlier| earlier < stage)
+            let follows_others =
+                is_any_leaving(&left) || awaits_replacement.is_some_and(|earlier| earlier < stage);
+            let must_wait = (stage > Stage::WebhookFailingClosed && follows_others)
+                || (stage == Stage::WebhookFailingOpen && has_webhook_clients)
                 || (stage.is_second_wave() && (waves == Waves::FirstOnly || choice.awaits_job));
             if must_wait {
-                deferred.extend(pods.into_iter().map(|(pod, _)| (pod, stage)));
+                deferred.extend(pods.into_iter().map(|(pod, _)| (pod, stage.why_deferred())));
+            } else if stage.is_second_wave() && is_webhook_starting {
+                deferred.extend(pods.into_iter().map(|(pod, _)| (pod, AWAITS_WEBHOOK)));
             } else {
                 let evict = |pod| self.evict_one(context, node, pod, deadline);
                 left.extend(run_evictions(pods.into_iter().map(evict).collect()).await);
@@ -215,7 +250,7 @@ impl DrainPlan {
         left.extend(
             deferred
                 .iter()
-                .map(|(pod, stage)| RemainingPod::new(pod, stage.why_deferred())),
+                .map(|(pod, why)| RemainingPod::new(pod, *why)),
         );
         Ok(Drain {
             left,
@@ -226,6 +261,34 @@ impl DrainPlan {
                 .map(|shortfall| shortfall.explain())
                 .or_else(|| self.stuck_rollout.clone()),
         })
+    }
+
+    /// Returns the webhooks that decide the order of the evictions, and whether one that has left
+    /// the node holds back the second wave.
+    async fn webhooks(
+        &self,
+        reconcile: &ReconcileContext<'_>,
+        drained: &ReadyCounts,
+        waves: Waves,
+    ) -> Result<(Webhooks, bool)> {
+        let choice = &self.choice;
+        let mut namespaces: BTreeSet<String> = choice
+            .evict
+            .iter()
+            .map(|(pod, _)| pod)
+            .chain(choice.last_ready.iter().map(|(pod, _)| pod))
+            .filter_map(Pod::namespace)
+            .collect();
+        if waves == Waves::FirstOnly || !choice.evicts_pinned {
+            return Ok((Webhooks::read(reconcile, namespaces).await?, false));
+        }
+        namespaces.extend(drained.keys().map(|workload| workload.namespace.clone()));
+        let webhooks = Webhooks::read(reconcile, namespaces).await?;
+        let timeout = replacement_timeout(&reconcile.node_op.spec, &self.options);
+        let is_starting = webhooks
+            .is_any_starting(reconcile, drained, timeout)
+            .await?;
+        Ok((webhooks, is_starting))
     }
 
     async fn evict_one(

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use api_types::PodExt as _;
 use api_types::nodeop::DrainOptions;
-use k8s_openapi::api::core::v1::{Node, NodeSelector, Pod};
+use k8s_openapi::api::core::v1::{HostPathVolumeSource, Node, NodeSelector, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
+use super::local_data::empty_dirs;
 use super::losses::Loss;
+use super::needs::{Need, Needs};
 use super::pdb;
-use super::pod::{ANNOTATION_MIRROR, is_daemon, may_stay, pvc_names, volumes};
+use super::pod::{ANNOTATION_MIRROR, full_name, is_daemon, may_stay, pvc_names};
 use crate::observe::capacity::takes_pods;
 use crate::state::observed::{OwnerId, controller};
 use crate::state::placement;
@@ -163,12 +165,12 @@ impl Target<'_> {
 
     /// Names the option that forbids the eviction of the Pod, if one does.
     pub(super) fn forbidding_option(&self, pod: &Pod) -> Option<&'static str> {
-        let has_data = volumes(pod).any(|volume| volume.empty_dir.is_some());
+        let has_data = empty_dirs(pod).next().is_some();
         if is_daemon(pod) {
             Some("of a DaemonSet, spec.drainOptions.ignoreDaemonSets is false")
         } else if controller(&pod.metadata).is_none() && !self.options.force {
             Some("without a controller, spec.drainOptions.force is false")
-        } else if has_data && !self.options.delete_empty_dir_data {
+        } else if has_data && self.options.delete_empty_dir_data == Some(false) {
             Some("with emptyDir data, spec.drainOptions.deleteEmptyDirData is false")
         } else {
             None
@@ -200,6 +202,10 @@ pub(super) struct Constraints {
     pub pdbs: Vec<PodDisruptionBudget>,
     /// The node affinity of each volume.
     pub volumes: HashMap<PvcName, NodeSelector>,
+    /// The hostPath of each volume that has one.
+    pub host_paths: HashMap<PvcName, HostPathVolumeSource>,
+    /// The Pods that cannot be created again as they are.
+    pub needs: Needs,
     /// Workloads whose Pod template is known to name the node, so that they bypass the scheduler.
     pub bound: BTreeSet<Workload>,
 }
@@ -216,6 +222,10 @@ pub(super) enum Mobility {
 }
 
 impl Constraints {
+    pub(super) fn need(&self, pod: &Pod) -> Option<&Need> {
+        self.needs.get(&full_name(pod))
+    }
+
     pub(super) fn mobility(&self, pod: &Pod, target: &Target<'_>) -> Mobility {
         let is_bound = Workload::for_long_running_pod(pod)
             .is_some_and(|workload| self.bound.contains(&workload));

@@ -66,7 +66,7 @@ pub(super) fn replicated(
 
 /// Returns how long the last Ready Pod waits for a replacement that is not on an upgraded node.
 /// This is at most half the drain timeout, which leaves time to evict the Pod.
-fn replacement_timeout(spec: &NodeOpSpec, options: &DrainOptions) -> SignedDuration {
+pub(super) fn replacement_timeout(spec: &NodeOpSpec, options: &DrainOptions) -> SignedDuration {
     let timeout = spec.rollout.workload_timeout();
     let seconds = match options.timeout_seconds {
         0 => timeout,
@@ -80,8 +80,24 @@ fn replacement_timeout(spec: &NodeOpSpec, options: &DrainOptions) -> SignedDurat
 pub(super) struct LastReady {
     /// The name of that Pod, for each workload that has one.
     pub pods: BTreeMap<Workload, String>,
-    /// Why one of them waits without a limit of its own, if its rollout is stuck.
-    pub stuck_rollout: Option<Explanation>,
+    /// The workloads among them that wait only for the end of a stuck rollout, each with an
+    /// explanation if its Pods still show that.
+    pub stuck_rollouts: BTreeMap<Workload, Option<Explanation>>,
+    /// The workloads among them whose other Pods have no room, and get none before the uncordon.
+    without_room: BTreeSet<Workload>,
+}
+
+impl LastReady {
+    /// Ends the wait for a stuck rollout, because the workload's Pod can restart in place. Returns
+    /// `false` if the Pod still waits for a replacement that may come.
+    pub(super) fn release(&mut self, workload: &Workload) -> bool {
+        // Without room, the wait would end when the drain has stalled. But keeping the Pod ends the
+        // stall, so the wait would start again.
+        if self.stuck_rollouts.remove(workload).is_some() || self.without_room.contains(workload) {
+            self.pods.remove(workload);
+        }
+        !self.pods.contains_key(workload)
+    }
 }
 
 /// Finds the Pods of the `replicated` workloads that have to wait.
@@ -162,9 +178,14 @@ pub(super) async fn find(
         if !stays {
             continue;
         }
-        if awaits_rollout && pods.has_mixed_revisions() {
-            let unready = pods.describe_unready();
-            last.stuck_rollout = Some(explain_stuck_rollout(&workload, &survivor.name, unready));
+        if awaits_rollout {
+            let why = pods
+                .has_mixed_revisions()
+                .then(|| explain_stuck_rollout(&workload, &survivor.name, pods.describe_unready()));
+            last.stuck_rollouts.insert(workload.clone(), why);
+        }
+        if is_only_unscheduled && pods.lacks_room && !is_node_expected {
+            last.without_room.insert(workload.clone());
         }
         last.pods.insert(workload, survivor.name.clone());
     }
@@ -199,8 +220,7 @@ fn unprotected(pods: &[Pod], constraints: &Constraints, target: &Target<'_>) -> 
     // A database may have a PDB only for its primary, which cannot hand over until the replica on
     // the same node has moved. If that replica waited too, the drain would deadlock.
     let protected = workloads_where(&|pod, group| {
-        !matches!(group, Group::Decided | Group::KeptByOption)
-            && pdb::is_protected(&constraints.pdbs, pod)
+        !matches!(group, Group::Decided | Group::Kept) && pdb::is_protected(&constraints.pdbs, pod)
     });
     &movable - &protected
 }

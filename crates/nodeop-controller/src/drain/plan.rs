@@ -8,7 +8,8 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use operator_runtime::api::Result;
 
 use super::choose::{KeptPods, PodChoice, choose};
-use super::pod::{RemainingPod, describe_pods};
+use super::needs::{self, Need};
+use super::pod::{RemainingPod, describe_pods, full_name};
 use super::{last_ready, pdb, read};
 use crate::context::drain_memory_limit::Reservation;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -40,18 +41,18 @@ pub(crate) async fn plan(
     node: &Node,
     entry: Option<&NodeStatus>,
 ) -> Result<Option<DrainPlan>> {
-    let spec = &reconcile.node_op.spec;
-    if !spec.drains() {
+    if !reconcile.node_op.spec.drains() {
         return Ok(None);
     }
-    let options = spec.drain_options.clone().unwrap_or_default();
+    let options = reconcile.node_op.drain_options();
     let target = read::target(reconcile, node, entry, &options);
     let record = RecordedWorkloads::from_node(node);
     let replicated = last_ready::replicated(reconcile, &target, &record);
 
     let (pods, pdbs, reservation) = read::pods_and_pdbs(reconcile, &target).await?;
-    let constraints = read::constraints(reconcile, &target, &pods, pdbs, &replicated).await?;
-    let last_ready = match entry {
+    let mut constraints = read::constraints(reconcile, &target, &pods, pdbs, &replicated).await?;
+    constraints.needs = needs::of_volumes(reconcile, &target, &pods, &constraints, &record).await?;
+    let mut last_ready = match entry {
         Some(entry) => {
             last_ready::find(
                 reconcile,
@@ -66,6 +67,14 @@ pub(crate) async fn plan(
         }
         None => last_ready::LastReady::default(),
     };
+    let stuck = needs::of_templates(reconcile, &target, &pods, &constraints, &record).await?;
+    for (workload, pod) in stuck {
+        if last_ready.release(&workload) {
+            constraints.needs.insert(full_name(pod), Need::Template);
+        }
+    }
+    let staying = read::staying(&pods, &constraints, &target);
+    read::discount_finished_pods(reconcile.context, &staying, &mut constraints.pdbs).await?;
     let facts = read::facts(
         reconcile,
         &target,
@@ -85,7 +94,7 @@ pub(crate) async fn plan(
             .into_iter()
             .filter_map(|(workload, ready)| (ready == 1).then_some(workload))
             .collect(),
-        stuck_rollout: last_ready.stuck_rollout,
+        stuck_rollout: last_ready.stuck_rollouts.into_values().flatten().next(),
         _reservation: reservation,
     }))
 }

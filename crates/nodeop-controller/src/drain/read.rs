@@ -9,7 +9,9 @@ use std::sync::Arc;
 use api_types::nodeop::{DrainOptions, NodeStatus};
 use api_types::{NodeExt as _, PodExt as _};
 use futures::TryStreamExt as _;
-use k8s_openapi::api::core::v1::{Node, NodeSelector, PersistentVolume, Pod, Volume};
+use k8s_openapi::api::core::v1::{
+    HostPathVolumeSource, Node, NodeSelector, PersistentVolume, Pod, Volume,
+};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use kube::ResourceExt as _;
@@ -18,6 +20,7 @@ use operator_runtime::api::{ApiError, Result};
 use operator_runtime::untrusted;
 
 use super::facts::{Constraints, Facts, Mobility, PvcName, Target};
+use super::local_data::ANNOTATION_SAFE_TO_EVICT;
 use super::losses::Loss;
 use super::pdb;
 use super::pod::{ANNOTATION_MIRROR, full_name, may_stay, pvc_names, volumes};
@@ -113,6 +116,7 @@ pub(super) async fn constraints(
     {
         let volumes = volumes_of_cluster(reconcile).await?;
         constraints.volumes = volumes.iter().filter_map(node_affinity).collect();
+        constraints.host_paths = volumes.iter().filter_map(host_path).collect();
     }
     let possibly_bound = pods
         .iter()
@@ -120,8 +124,6 @@ pub(super) async fn constraints(
         .filter_map(Workload::for_long_running_pod)
         .collect();
     constraints.bound = bound_workloads(reconcile.context, target.node, possibly_bound).await?;
-    let staying = staying(pods, &constraints, target);
-    discount_finished_pods(reconcile.context, &staying, &mut constraints.pdbs).await?;
     Ok(constraints)
 }
 
@@ -145,7 +147,7 @@ fn may_be_pinned_by_volume(
                     .is_some_and(|workload| replicated.contains(&workload))
         }
         // A pinned Pod is never `Forbidden`.
-        Group::KeptByOption => target.reboots && has_pdb,
+        Group::Kept => target.reboots && has_pdb,
         Group::Decided | Group::Returns | Group::Pinned => false,
     }
 }
@@ -283,7 +285,7 @@ async fn awaited_volumes(
 
 /// Subtracts finished Pods from `status.expectedPods` of the PDBs that select a staying Pod.
 /// Finished Pods never become Ready, so the drain would otherwise wait for them forever.
-async fn discount_finished_pods(
+pub(super) async fn discount_finished_pods(
     context: &Context,
     staying: &[&Pod],
     pdbs: &mut [PodDisruptionBudget],
@@ -438,6 +440,10 @@ fn node_affinity(volume: &PersistentVolume) -> Option<(PvcName, NodeSelector)> {
     bound_pvc(volume).zip(affinity.required.clone())
 }
 
+fn host_path(volume: &PersistentVolume) -> Option<(PvcName, HostPathVolumeSource)> {
+    bound_pvc(volume).zip(volume.spec.as_ref()?.host_path.clone())
+}
+
 /// Returns the unfinished Pods of a node, with the fields that a drain reads.
 async fn pods(context: &Context, node: &str, reservation: &mut Reservation) -> Result<Vec<Pod>> {
     let keep = |pod| {
@@ -450,7 +456,7 @@ async fn pods(context: &Context, node: &str, reservation: &mut Reservation) -> R
     context.list_filtered(&on_node(node), keep).await
 }
 
-fn on_node(node: &str) -> ListParams {
+pub(super) fn on_node(node: &str) -> ListParams {
     ListParams::default().fields(&format!("spec.nodeName={node}"))
 }
 
@@ -460,8 +466,13 @@ pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
     if may_stay(&pod) {
         return None;
     }
+    let read = [
+        ANNOTATION_MIRROR,
+        ANNOTATION_SAFE_TO_EVICT,
+        untrusted::ANNOTATION_UNREADABLE,
+    ];
     pod.annotations_mut()
-        .retain(|key, _| key == ANNOTATION_MIRROR || key == untrusted::ANNOTATION_UNREADABLE);
+        .retain(|key, _| read.contains(&key.as_str()));
     if let Some(spec) = &mut pod.spec {
         spec.containers = Vec::new();
         spec.init_containers = None;
@@ -532,7 +543,10 @@ async fn with_sibling_outside(
 }
 
 /// Returns the namespace and name of each PVC whose volume is attached to the node.
-async fn attached_pvcs(reconcile: &ReconcileContext<'_>, node: &str) -> Result<BTreeSet<PvcName>> {
+pub(super) async fn attached_pvcs(
+    reconcile: &ReconcileContext<'_>,
+    node: &str,
+) -> Result<BTreeSet<PvcName>> {
     let attachments = reconcile
         .context
         .list::<VolumeAttachment>(&ListParams::default())

@@ -9,6 +9,7 @@ use operator_runtime::untrusted;
 use strum::{EnumIter, IntoEnumIterator as _, IntoStaticStr};
 
 use super::facts::{Constraints, Facts, Mobility, Target};
+use super::local_data::ANNOTATION_SAFE_TO_EVICT;
 use super::losses::Loss;
 use super::pdb;
 use super::pod::{explain_termination, full_name, is_stuck_terminating, pvc_names};
@@ -40,12 +41,16 @@ pub(super) enum Rule {
     Returns,
     /// Not Ready, and a PDB that is not an operator's denies its eviction.
     BrokenAndDenied,
-    /// Ready and not pinned, but it can neither leave nor stay: `drainOptions` forbid its eviction,
-    /// and its PDB can never allow a restart in place.
+    /// Ready and not pinned, but it can neither leave nor stay: one of the next two rules applies,
+    /// and its PDB can never allow a restart in place. For `NeedsNode`, only a PDB of several Pods
+    /// counts.
     Forbidden,
     /// `drainOptions` forbid its eviction: it has no controller and `force` is false, or an
     /// emptyDir and `deleteEmptyDirData` is false.
     KeptByOption,
+    /// Cannot be created again as it is: it has data in an emptyDir, needs a hostPath, or is the
+    /// only Ready Pod of a stuck rollout.
+    NeedsNode,
     /// Not pinned, but its eviction can never be allowed: it has several PDBs, or one that requires
     /// all its Pods, as `minAvailable: 1` does with one replica. That one PDB does not count if it
     /// is an operator's, covers only some Pods of the workload, or keeps a Job until its end.
@@ -108,8 +113,8 @@ pub(super) enum Group {
     Decided,
     /// The Pod's replacement would start on this node in spite of the cordon.
     Returns,
-    /// `drainOptions` forbid the eviction.
-    KeptByOption,
+    /// `drainOptions` forbid the eviction, or the Pod cannot be created again as it is.
+    Kept,
     /// The Pod has to leave.
     Movable,
     /// The Pod fits no other node, and the node reboots.
@@ -126,7 +131,7 @@ impl Group {
     pub(super) fn goes_down_with_node(self, target: &Target<'_>) -> bool {
         match self {
             Self::Decided | Self::Movable => false,
-            Self::Returns | Self::KeptByOption | Self::Pinned => target.reboots,
+            Self::Returns | Self::Kept | Self::Pinned => target.reboots,
         }
     }
 }
@@ -153,12 +158,17 @@ impl Rule {
             Self::Terminating => pod.is_terminating(),
             Self::Returns => mobility == Mobility::Returns,
             Self::BrokenAndDenied => target.reboots && pdb::blocks_unready_pod(pdbs, pod),
+            Self::Forbidden if target.forbidding_option(pod).is_some() => {
+                can_move && (!target.reboots || never_allowed_loss(pod, facts).is_some())
+            }
             Self::Forbidden => {
-                target.forbidding_option(pod).is_some()
+                facts.constraints.need(pod).is_some()
                     && can_move
-                    && (!target.reboots || never_allowed_loss(pod, facts).is_some())
+                    && never_allowed_loss(pod, facts)
+                        .is_some_and(|loss| pdb::expected(loss.pdb) > 1)
             }
             Self::KeptByOption => target.forbidding_option(pod).is_some(),
+            Self::NeedsNode => facts.constraints.need(pod).is_some(),
             Self::AlwaysDenied => {
                 (can_move || is_left_to_operator(pod, facts)) && is_always_denied(pod, facts)
             }
@@ -182,7 +192,7 @@ impl Rule {
             | Self::Terminating
             | Self::BrokenAndDenied => Group::Decided,
             Self::Returns => Group::Returns,
-            Self::Forbidden | Self::KeptByOption => Group::KeptByOption,
+            Self::Forbidden | Self::KeptByOption | Self::NeedsNode => Group::Kept,
             Self::AlwaysDenied | Self::LastReady | Self::Movable => Group::Movable,
             Self::OperatorDecides
             | Self::HandsOver
@@ -198,9 +208,11 @@ impl Rule {
             Self::Exempt | Self::Own => PodAction::Ignore,
             Self::Unreadable | Self::Terminating => PodAction::AwaitEnd,
             Self::StuckTerminating | Self::BrokenAndDenied => PodAction::LeaveToReboot,
-            Self::Returns | Self::KeptByOption | Self::NeverEvictable | Self::Pinned => {
-                PodAction::RestartInPlace
-            }
+            Self::Returns
+            | Self::KeptByOption
+            | Self::NeedsNode
+            | Self::NeverEvictable
+            | Self::Pinned => PodAction::RestartInPlace,
             Self::Forbidden => PodAction::FailNode,
             Self::AlwaysDenied => PodAction::FailNodeOrEvict,
             Self::LastReady => PodAction::AwaitReplacement,
@@ -222,8 +234,9 @@ impl Rule {
             Self::Terminating => "It needs its grace period to shut down.",
             Self::Returns => "The drain would never finish.",
             Self::BrokenAndDenied => "It serves nothing, and the reboot may be its repair.",
-            Self::Forbidden => "Changing the option would move it without an outage.",
+            Self::Forbidden => "The reboot would take down more Pods than the PDB allows.",
             Self::KeptByOption => "An eviction would lose the Pod or its data.",
+            Self::NeedsNode => "Its replacement would start without its data, or not at all.",
             Self::AlwaysDenied => "The node would be cordoned until the drain times out.",
             Self::LastReady => "The workload would have an outage.",
             Self::Movable => "Its replacement starts on another node.",
@@ -261,12 +274,9 @@ impl Rule {
             Self::BrokenAndDenied => "it is not Ready, and its PodDisruptionBudget denies its \
                                       eviction without unhealthyPodEvictionPolicy: AlwaysAllow"
                 .to_owned(),
-            Self::Forbidden if target.reboots => format!(
-                "{}, and {} can never allow it to restart in place",
-                target.forbidding_option(pod)?,
-                pdb::display(never_allowed_loss(pod, facts)?.pdb)
-            ),
+            Self::Forbidden if target.reboots => explain_forbidden(pod, facts)?,
             Self::Forbidden | Self::KeptByOption => target.forbidding_option(pod)?.to_owned(),
+            Self::NeedsNode => facts.constraints.need(pod)?.explain(),
             Self::AlwaysDenied => pdb::permanent_blocker(&facts.pdbs_of(pod), pod)?,
             Self::LastReady => {
                 let workload = Workload::for_long_running_pod(pod)?;
@@ -282,6 +292,20 @@ impl Rule {
             | Self::SpareReplica => return None,
         })
     }
+}
+
+fn explain_forbidden(pod: &Pod, facts: &Facts<'_>) -> Option<String> {
+    let pdb = pdb::display(never_allowed_loss(pod, facts)?.pdb);
+    let conflict = format!("and {pdb} can never allow it to restart in place");
+    if let Some(option) = facts.target.forbidding_option(pod) {
+        return Some(format!("{option}, {conflict}"));
+    }
+    let need = facts.constraints.need(pod)?;
+    let why = format!("{}, {conflict}", need.explain());
+    Some(match need.volume() {
+        Some(_) => format!("{why}; to move it, annotate it with {ANNOTATION_SAFE_TO_EVICT}=true"),
+        None => why,
+    })
 }
 
 /// Returns a PDB that can never allow this Ready Pod to go down with the node.

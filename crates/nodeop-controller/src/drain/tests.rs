@@ -23,6 +23,7 @@ use crate::workloads::workload::Workload;
 pub(super) fn options() -> DrainOptions {
     DrainOptions {
         enabled: true,
+        delete_empty_dir_data: Some(false),
         ..DrainOptions::default()
     }
 }
@@ -147,7 +148,7 @@ fn drain_follows_kubectl_options() {
     let careful = options();
     let bold = DrainOptions {
         force: true,
-        delete_empty_dir_data: true,
+        delete_empty_dir_data: Some(true),
         ..options()
     };
     let with_daemons = DrainOptions {

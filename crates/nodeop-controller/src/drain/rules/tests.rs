@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use strum::EnumMessage as _;
 
 use super::*;
+use crate::drain::needs::Need;
 use crate::drain::tests::{Setting, nodes, options, owner, pod};
 use crate::testing::{Pdb, as_read, at};
 
@@ -20,6 +21,7 @@ enum Given {
     NoReboot,
     CordonedByHand,
     TemplateNamesNode,
+    NeedsNode,
     IsLastReady,
     CoveredByRole,
     ServedElsewhere,
@@ -53,6 +55,9 @@ fn rule(given: &[Given]) -> Rule {
             Given::NoReboot => setting.target.reboots = false,
             Given::CordonedByHand => setting.target.stays_cordoned = true,
             Given::TemplateNamesNode => setting.constraints.bound = [workload()].into(),
+            Given::NeedsNode => {
+                setting.constraints.needs = [(full_name(&pods[0]), Need::Template)].into();
+            }
             Given::IsLastReady => setting.last_ready = [(workload(), "web".to_owned())].into(),
             Given::CoveredByRole => setting.covered_by_role = [full_name(&pods[0])].into(),
             Given::ServedElsewhere => setting.served_elsewhere = [workload()].into(),
@@ -208,6 +213,19 @@ fn option_keeps_pod_on_node() {
     assert_eq!(
         rule(&[empty_dir(), strict_pdb(), pinned()]),
         Rule::KeptByOption
+    );
+}
+
+#[test]
+fn pod_that_needs_node_stays_unless_pdb_of_several_forbids() {
+    let closed = || Given::Pdb(Pdb::with_pods(3).requiring(3));
+    for given in [open_pdb(), strict_pdb(), Given::ServedElsewhere, pinned()] {
+        assert_eq!(rule(&[Given::NeedsNode, given]), Rule::NeedsNode);
+    }
+    assert_eq!(rule(&[Given::NeedsNode, closed()]), Rule::Forbidden);
+    assert_eq!(
+        rule(&[Given::NeedsNode, closed(), pinned()]),
+        Rule::NeedsNode
     );
 }
 

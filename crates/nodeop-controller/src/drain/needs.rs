@@ -1,0 +1,365 @@
+//! Finds the Pods for the rule `NeedsNode`: Kubernetes could replace them, but not as they are. All
+//! conditions of that rule are in this file, and `local_data` judges single volumes.
+//!
+//! A Pod that stays must not stop a drain that its eviction would let finish, so there are three
+//! exceptions. These Pods get the rule that they would have without their need:
+//!
+//! - The Pod of an admission webhook. Without it, other Pods are rejected or admitted wrongly.
+//! - A Pod whose attached volume keeps the PDB of a storage Pod closed, as with Longhorn.
+//! - Pods with a hostPath that an operator's PDB cannot spare together. That operator expects them
+//!   to go one by one, as Rook does.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use api_types::PodExt as _;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{HostPathVolumeSource, Pod, PodSpec, Volume};
+use kube::ResourceExt as _;
+use operator_runtime::api::Result;
+use operator_runtime::untrusted::PodMounts;
+
+use super::facts::{Constraints, Mobility, PvcName, Target};
+use super::local_data::{
+    empty_dirs, is_device, is_place_for_data, is_writable, may_hold_data, possible_data_dirs,
+    safe_to_evict,
+};
+use super::pod::{full_name, pvc_names, volumes};
+use super::rules::Group;
+use super::webhooks::Webhooks;
+use super::{pdb, read};
+use crate::context::Context;
+use crate::observe::reconcile_context::ReconcileContext;
+use crate::state::observed::name;
+use crate::workloads::pods::revision_id;
+use crate::workloads::read::{Desired, Scope, desired, ready_in_cluster, visit_pods};
+use crate::workloads::record::RecordedWorkloads;
+use crate::workloads::workload::Workload;
+
+/// Maximum number of owners that one plan reads for each question, which is the default limit of a
+/// node's Pods.
+const MAX_OWNERS_READ: usize = 110;
+
+/// What the replacement of a Pod would lack.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    /// The data in the emptyDir of this name.
+    EmptyDir(String),
+    /// The data or the device at this path of the node.
+    HostPath(String),
+    /// The template of the Pod, which its StatefulSet has replaced with one that does not work.
+    Template,
+}
+
+impl Need {
+    /// Returns what the status says about the Pod.
+    pub(super) fn explain(&self) -> String {
+        match self {
+            Self::EmptyDir(name) => format!("its emptyDir {name} may hold data"),
+            Self::HostPath(path) => format!("it uses the hostPath {path}"),
+            Self::Template => "it is the only Ready Pod of a stuck rollout".to_owned(),
+        }
+    }
+
+    /// Names the volume, if the Pod needs one.
+    pub(super) fn volume(&self) -> Option<String> {
+        match self {
+            Self::EmptyDir(name) => Some(format!("emptyDir {name}")),
+            Self::HostPath(path) => Some(format!("hostPath {path}")),
+            Self::Template => None,
+        }
+    }
+}
+
+/// The Pods that need their node, as `namespace/name`.
+pub(super) type Needs = BTreeMap<String, Need>;
+
+/// Returns the Pods that need a volume of their node.
+pub(super) async fn of_volumes(
+    reconcile: &ReconcileContext<'_>,
+    target: &Target<'_>,
+    pods: &[Pod],
+    constraints: &Constraints,
+    record: &RecordedWorkloads,
+) -> Result<Needs> {
+    let candidates: BTreeMap<String, Candidate<'_>> = evictable(pods, target, constraints)
+        .filter_map(|pod| Some((full_name(pod), Candidate::new(pod, target, constraints)?)))
+        .collect();
+    if candidates.is_empty() {
+        return Ok(Needs::new());
+    }
+    // The filter keeps no object, because the mounts of one Pod can outweigh all else about it.
+    let mut found = Vec::new();
+    let examine = |mounts: PodMounts| {
+        let pod = format!(
+            "{}/{}",
+            mounts.namespace().unwrap_or_default(),
+            name(&mounts)
+        );
+        found.extend(candidates.get(&pod).map(|candidate| {
+            let spec = mounts.spec.unwrap_or_default();
+            (
+                candidate,
+                candidate.host_path(&spec),
+                candidate.empty_dir(&spec),
+            )
+        }));
+        Ok(None)
+    };
+    let on_node = read::on_node(target.node);
+    reconcile.context.list_filtered(&on_node, examine).await?;
+
+    let guessed = found
+        .iter()
+        .filter(|(candidate, _, empty_dir)| empty_dir.is_some() && !candidate.is_protected)
+        .filter_map(|(candidate, ..)| Workload::for_pod(candidate.pod))
+        .collect();
+    let interchangeable = interchangeable(reconcile.context, guessed, record).await?;
+    let mut needs: Vec<(&Candidate<'_>, Need)> = found
+        .into_iter()
+        .filter_map(|(candidate, host_path, empty_dir)| {
+            let is_cache = Workload::for_pod(candidate.pod)
+                .is_some_and(|workload| interchangeable.contains(&workload));
+            let need = if is_cache && !candidate.is_protected {
+                host_path
+            } else {
+                empty_dir.or(host_path)
+            };
+            Some((candidate, need?))
+        })
+        .collect();
+
+    let staying: Vec<&Pod> = needs.iter().map(|(candidate, _)| candidate.pod).collect();
+    let namespaces = staying.iter().filter_map(|pod| pod.namespace()).collect();
+    let webhooks = Webhooks::read(reconcile, namespaces).await?;
+    let awaited = awaited_volumes(reconcile, target, pods, constraints, &staying).await?;
+    needs.retain(|(candidate, need)| {
+        let pod = candidate.pod;
+        let is_left_to_operator =
+            matches!(need, Need::HostPath(_)) && exceeds_operator_pdb(pod, &staying, constraints);
+        (candidate.is_protected || !webhooks.are_served_by(pod))
+            && !pvc_names(pod).any(|pvc| awaited.contains(&pvc))
+            && !is_left_to_operator
+    });
+    Ok(needs
+        .into_iter()
+        .map(|(candidate, need)| (full_name(candidate.pod), need))
+        .collect())
+}
+
+/// Returns the Pods that the drain might evict, and that could restart in place instead.
+fn evictable<'a>(
+    pods: &'a [Pod],
+    target: &Target<'_>,
+    constraints: &Constraints,
+) -> impl Iterator<Item = &'a Pod> {
+    pods.iter().filter(move |pod| {
+        let group = Group::for_pod(pod, target, constraints);
+        target.reboots
+            && matches!(group, Group::Movable | Group::Pinned)
+            && Workload::for_long_running_pod(pod).is_some()
+    })
+}
+
+/// A Pod with the volumes that it may need, depending on how it mounts them.
+struct Candidate<'a> {
+    pod: &'a Pod,
+    /// `true` if the annotation `safe-to-evict` protects the Pod's emptyDirs, so that no guess
+    /// applies.
+    is_protected: bool,
+    empty_dirs: Vec<&'a Volume>,
+    host_paths: Vec<(&'a Volume, &'a HostPathVolumeSource)>,
+}
+
+impl<'a> Candidate<'a> {
+    /// Returns `None` if the Pod has no such volume.
+    fn new(pod: &'a Pod, target: &Target<'_>, constraints: &'a Constraints) -> Option<Self> {
+        let (is_protected, empty_dirs) =
+            match (target.options.delete_empty_dir_data, safe_to_evict(pod)) {
+                (_, Some(true)) => return None,
+                (Some(_), _) => (false, Vec::new()),
+                (None, Some(false)) => {
+                    (empty_dirs(pod).next().is_some(), empty_dirs(pod).collect())
+                }
+                (None, None) => (false, possible_data_dirs(pod).collect()),
+            };
+        // The replacement of a pinned Pod finds its hostPath again.
+        let host_paths: Vec<_> = if constraints.mobility(pod, target) == Mobility::Movable {
+            volumes(pod)
+                .filter_map(|volume| {
+                    Some((volume, host_path(pod, volume, &constraints.host_paths)?))
+                })
+                .filter(|(_, source)| is_device(source) || is_place_for_data(source))
+                .collect()
+        } else {
+            Vec::new()
+        };
+        (!empty_dirs.is_empty() || !host_paths.is_empty()).then_some(Self {
+            pod,
+            is_protected,
+            empty_dirs,
+            host_paths,
+        })
+    }
+
+    fn host_path(&self, mounts: &PodSpec) -> Option<Need> {
+        self.host_paths
+            .iter()
+            .find(|(volume, source)| is_device(source) || is_writable(volume, mounts))
+            .map(|(_, source)| Need::HostPath(source.path.clone()))
+    }
+
+    /// Of several emptyDirs, returns the last one: charts add their data volume after the others.
+    fn empty_dir(&self, mounts: &PodSpec) -> Option<Need> {
+        let with_data = self
+            .empty_dirs
+            .iter()
+            .rfind(|volume| may_hold_data(volume, mounts));
+        let volume = if self.is_protected {
+            with_data.or(self.empty_dirs.last())
+        } else {
+            with_data
+        };
+        volume.map(|volume| Need::EmptyDir(volume.name.clone()))
+    }
+}
+
+/// Returns the hostPath of a volume, which may be that of its PersistentVolume.
+fn host_path<'a>(
+    pod: &Pod,
+    volume: &'a Volume,
+    of_pvcs: &'a HashMap<PvcName, HostPathVolumeSource>,
+) -> Option<&'a HostPathVolumeSource> {
+    match &volume.persistent_volume_claim {
+        Some(pvc) => of_pvcs.get(&(pod.namespace()?, pvc.claim_name.clone())),
+        None => volume.host_path.as_ref(),
+    }
+}
+
+/// Returns the `workloads` that have several replicas without an identity. Whichever of them gets a
+/// request has to serve it, so an emptyDir can hold only a cache.
+async fn interchangeable(
+    context: &Context,
+    workloads: BTreeSet<Workload>,
+    record: &RecordedWorkloads,
+) -> Result<BTreeSet<Workload>> {
+    let mut found = BTreeSet::new();
+    let mut unknown = Vec::new();
+    for workload in workloads
+        .into_iter()
+        .filter(|workload| workload.kind != "StatefulSet")
+        .take(MAX_OWNERS_READ)
+    {
+        match desired(context, &workload).await? {
+            Desired::Pods { replicas: 1, .. } => {}
+            // The drain may have evicted the other replicas since it recorded them.
+            Desired::Unknown if record.ready.get(&workload) <= Some(&1) => unknown.push(workload),
+            Desired::Pods { .. } | Desired::Nothing | Desired::Unknown => {
+                found.insert(workload);
+            }
+        }
+    }
+    for (workload, ready) in ready_in_cluster(context, unknown).await? {
+        if ready > 1 {
+            found.insert(workload);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the attached volumes, if a storage Pod on the node may be waiting for a PVC of one of
+/// the `staying` Pods to be detached.
+async fn awaited_volumes(
+    reconcile: &ReconcileContext<'_>,
+    target: &Target<'_>,
+    pods: &[Pod],
+    constraints: &Constraints,
+    staying: &[&Pod],
+) -> Result<BTreeSet<PvcName>> {
+    if staying.iter().any(|pod| pvc_names(pod).next().is_some())
+        && pods
+            .iter()
+            .any(|pod| pdb::may_await_detach(&constraints.pdbs, pod))
+    {
+        read::attached_pvcs(reconcile, target.node).await
+    } else {
+        Ok(BTreeSet::new())
+    }
+}
+
+/// Returns `true` if an operator's PDB covers this Pod and further `staying` ones, more than it can
+/// ever spare.
+fn exceeds_operator_pdb(pod: &Pod, staying: &[&Pod], constraints: &Constraints) -> bool {
+    pdb::covering(&constraints.pdbs, pod).iter().any(|pdb| {
+        let covered = staying.iter().filter(|other| pdb::selects(pdb, other));
+        pdb::custom_resource(pdb, pod).is_some() && covered.count() > pdb::tolerance(pdb).max(1)
+    })
+}
+
+/// Returns the StatefulSets in a stuck rollout whose only Ready Pod is on the node, each with that
+/// Pod. A Deployment would replace such a Pod from its working template, but a StatefulSet uses the
+/// new one.
+pub(super) async fn of_templates<'a>(
+    reconcile: &ReconcileContext<'_>,
+    target: &Target<'_>,
+    pods: &'a [Pod],
+    constraints: &Constraints,
+    record: &RecordedWorkloads,
+) -> Result<BTreeMap<Workload, &'a Pod>> {
+    if target.is_only_node() {
+        return Ok(BTreeMap::new());
+    }
+    let candidates: BTreeMap<Workload, &Pod> = evictable(pods, target, constraints)
+        .filter(|pod| pod.is_available() && revision_id(pod).is_some())
+        .filter_map(|pod| Some((Workload::for_pod(pod)?, pod)))
+        .filter(|(workload, _)| workload.kind == "StatefulSet")
+        .collect();
+    let mut degraded = BTreeMap::new();
+    for (workload, pod) in candidates.into_iter().take(MAX_OWNERS_READ) {
+        if may_have_one_ready_pod(reconcile.context, &workload).await? {
+            degraded.insert(workload, pod);
+        }
+    }
+    // The record still knows while the user replaces the broken Pods.
+    let mut stuck = record.stuck.clone();
+    let namespaces: BTreeSet<String> = degraded
+        .values()
+        .filter_map(|pod| pod.namespace())
+        .collect();
+    for namespace in &namespaces {
+        let examine = |workload: Workload, other: &Pod| {
+            let Some(pod) = degraded
+                .get(&workload)
+                .filter(|pod| name(**pod) != name(other))
+            else {
+                return;
+            };
+            if other.is_available() {
+                degraded.remove(&workload);
+            } else if revision_id(other) != revision_id(pod)
+                && !other.is_terminating()
+                && !target.is_new(other)
+            {
+                stuck.insert(workload);
+            }
+        };
+        visit_pods(reconcile.context, Scope::Namespace(namespace), examine).await?;
+    }
+    degraded.retain(|workload, _| stuck.contains(workload));
+    let staying: Vec<&Pod> = degraded.values().copied().collect();
+    let awaited = awaited_volumes(reconcile, target, pods, constraints, &staying).await?;
+    degraded.retain(|_, pod| !pvc_names(pod).any(|pvc| awaited.contains(&pvc)));
+    Ok(degraded)
+}
+
+/// Returns `true` if a StatefulSet wants several Pods, and reports at most one as Ready. That saves
+/// a list of all Pods in the namespace of each healthy one.
+async fn may_have_one_ready_pod(context: &Context, workload: &Workload) -> Result<bool> {
+    let set: Option<StatefulSet> = context
+        .requests
+        .get_in(&workload.namespace, &workload.name)
+        .await?;
+    Ok(set.is_some_and(|set| {
+        let ready = set.status.and_then(|status| status.ready_replicas);
+        set.spec.replicas > Some(1) && ready <= Some(1)
+    }))
+}
