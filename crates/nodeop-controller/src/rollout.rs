@@ -5,6 +5,7 @@
 
 pub(crate) mod after_last_node;
 pub(crate) mod audit;
+pub(crate) mod degradation;
 pub(crate) mod fallbacks;
 pub(crate) mod gates;
 pub(crate) mod new_nodes;

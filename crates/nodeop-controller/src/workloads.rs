@@ -1,7 +1,7 @@
 //! Guarantee G9: what was Ready before a node's disruption has to be Ready again.
 //!
-//! The `claim` of a node stores a `record` of its workloads. The node then waits for them twice.
-//! Each wait is a pure state machine, with a thin module that does its requests:
+//! When a node is claimed, `inventory` stores a `record` of its workloads. The node then waits for
+//! them twice. Each wait is a pure state machine, with a thin module that does its requests:
 //!
 //! | the node waits for | state machine (**start there**) | requests |
 //! | --- | --- | --- |
@@ -20,7 +20,11 @@
 //! workload that it was waiting for, which takes two requests. If `Wait::next` then says to keep
 //! waiting, that is the result. Any other result is discarded, and all workloads are counted.
 //!
+//! An upgraded node also has to come back with the same `taints_and_devices`.
+//!
 //! After the release of the node, `shortfall` follows the workloads that are not back.
+//! After an automatic rollback, `evidence` records what they say about the image.
+//! The `census` counts all other workloads too, for `rollout::degradation`.
 //!
 //! An *upgraded* node has completed this operation or an earlier attempt, and has not failed since.
 //! `docs/contributing/drain-rules.md` states the same rules in prose.
@@ -29,10 +33,12 @@
 
 mod after_reboot;
 pub(crate) mod before_command;
-pub(crate) mod claim;
+pub(crate) mod census;
 pub(crate) mod counts;
+mod evidence;
 pub(crate) mod fail_nodes;
 pub(crate) mod healed_nodes;
+pub(crate) mod inventory;
 mod log;
 pub(crate) mod pdb_lock;
 pub(crate) mod pods;
@@ -41,6 +47,7 @@ pub(crate) mod record;
 pub(crate) mod replacements;
 pub(crate) mod shortfall;
 pub(crate) mod soak;
+pub(crate) mod taints_and_devices;
 #[cfg(test)]
 mod testing;
 mod timer;

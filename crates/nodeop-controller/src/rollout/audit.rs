@@ -145,7 +145,10 @@ fn new_warnings<'a>(
 
 /// Returns the Event about a wait that may need an administrator. A new cause is a new Event.
 fn new_wait(name: &str, previous: &NodeStatus, entry: &NodeStatus) -> Option<Report> {
-    let reason = entry.reason.filter(|reason| reason.needs_attention())?;
+    if !entry.needs_attention() {
+        return None;
+    }
+    let reason = entry.reason?;
     if entry.is_finished() || (previous.reason == entry.reason && previous.message == entry.message)
     {
         return None;

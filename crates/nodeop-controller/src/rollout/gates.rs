@@ -1,5 +1,5 @@
 //! The gates that must be open before a node starts: pause, maintenance windows, admission, health
-//! checks, the pre-rollout Job, and the lock of the control plane.
+//! checks, the pre-rollout Job, the lock of the control plane, and the `degradation` of workloads.
 
 use api_types::NodeExt as _;
 use api_types::conditions::Reason;
@@ -19,7 +19,7 @@ use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{Selection, Stop, View, select_repairs};
 use crate::rollout::windows::Opening;
-use crate::rollout::{status, validate, windows};
+use crate::rollout::{degradation, status, validate, windows};
 use crate::state::blocker::Blocker;
 use crate::state::entry::has_preflight;
 use crate::state::observed::{JobResult, job_result};
@@ -70,9 +70,19 @@ pub(crate) async fn closed_gates(
     Ok(closed)
 }
 
-/// Runs the checks that need API calls, and defers the nodes that fail them. Sends no request if no
-/// node would start anyway.
+/// Runs the checks that need API calls, and defers the nodes that fail them.
 pub(crate) async fn check_gates(
+    reconcile: &ReconcileContext<'_>,
+    view: &View<'_>,
+    selection: &mut Selection,
+    rollout: &mut RolloutStatus,
+) -> Result<()> {
+    Box::pin(degradation::check(reconcile, view, selection, rollout)).await?;
+    check_start(reconcile, view, selection, rollout).await
+}
+
+/// Runs the checks before a node starts. Sends no request if no node would start anyway.
+async fn check_start(
     reconcile: &ReconcileContext<'_>,
     view: &View<'_>,
     selection: &mut Selection,

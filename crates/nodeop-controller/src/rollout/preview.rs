@@ -340,10 +340,15 @@ async fn pod_findings<'a>(
                         .extend(result.as_ref().err().and_then(missing_permission));
                 }
                 let on_node = |reason, message| PreviewBlocker::on_node(name, reason, message);
-                let kept = plan.kept_pods().clone().without_own_controllers().message();
-                found
-                    .warnings
-                    .extend(kept.map(|kept| on_node(NodeReason::PodsKept, kept)));
+                let kept = plan
+                    .kept_pods()
+                    .clone()
+                    .without_own_controllers()
+                    .messages();
+                found.warnings.extend(
+                    kept.into_iter()
+                        .map(|kept| on_node(NodeReason::PodsKept, kept)),
+                );
                 let wait = plan.operator_wait();
                 found
                     .warnings

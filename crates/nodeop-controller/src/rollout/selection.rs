@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
-use api_types::NodeExt as _;
 use api_types::agent::NodeRole;
 use api_types::conditions::Reason;
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
@@ -12,14 +11,16 @@ use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{
     NodeOp, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, OperationScope, lists_node,
 };
+use api_types::{NodeExt as _, Purpose};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
 
 use crate::annotations::claims::{Owner, claimed_by, cordoned_by};
+use crate::annotations::marks::is_unverified;
 use crate::annotations::repair::{has_cordon_of_failure, needs_repair};
-use crate::annotations::verification;
+use crate::annotations::{commands, verification};
 use crate::node::control_plane::is_serialized;
 use crate::node::recheck;
 use crate::rollout::unexamined;
@@ -56,6 +57,8 @@ pub(crate) enum Stop {
     ControlPlaneNodeLost(String),
     /// The pre-rollout Job has failed. Contains the message about it.
     BeforeFirstNode(String),
+    /// The cluster has not recovered from the reboots. Contains the message about it.
+    Degraded(String),
     /// A new NodeOp is replacing this operation.
     Replaced,
 }
@@ -81,7 +84,7 @@ pub(crate) struct View<'a> {
 }
 
 impl View<'_> {
-    fn is_control_plane(&self, name: &str, entry: &NodeStatus) -> bool {
+    pub(super) fn is_control_plane(&self, name: &str, entry: &NodeStatus) -> bool {
         role(entry, self.nodes.get(name).map(AsRef::as_ref)) == NodeRole::ControlPlane
     }
 
@@ -116,6 +119,8 @@ pub(crate) struct Selection {
     pub stop: Option<Stop>,
     /// Why the first pending node does not start now.
     pub blocker: Option<Blocker>,
+    /// `true` if the operation must not finish yet, because the cluster has to recover.
+    pub awaits_cluster: bool,
     /// The only node that may start, because stalled drains have given up their slots for it.
     pub awaited: Option<String>,
     /// The facts that later selections build on.
@@ -258,7 +263,7 @@ enum Priority {
     /// other repairs may need.
     CordonedRepair,
     /// The node needs repair and is schedulable, so Pods that other drains evict could land on it
-    /// and fail.
+    /// and fail. Or it has an unverified change of this operation, which must not spread.
     Repair,
     Normal,
     /// The node runs this controller. Its reboot interrupts the work on all other nodes.
@@ -270,7 +275,7 @@ impl Priority {
         let is_repair = needs_repair(&view.node_op.spec, node);
         if is_repair && has_cordon_of_failure(node) {
             Self::CordonedRepair
-        } else if is_repair {
+        } else if is_repair || commands::remainder(view.node_op, node).is_some() {
             Self::Repair
         } else if view.own_node == Some(name) {
             Self::RunsController
@@ -462,6 +467,10 @@ fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
     if annotation(view.node_op, ANNOTATION_REPLACED) == Some(VALUE_TRUE) {
         return Some(Stop::Replaced);
     }
+    let status = view.node_op.status.as_ref();
+    if let Some(cause) = status.and_then(|status| status.rollout.as_ref()?.degradation.clone()) {
+        return Some(Stop::Degraded(cause));
+    }
     let pruned_failures = scope.pruned_failures.unwrap_or_default();
     let mut failed_workers = usize::try_from(pruned_failures).unwrap_or(usize::MAX);
     let mut has_failed_control_plane = false;
@@ -631,6 +640,7 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
                 entry.step == Some(NodeStep::Draining)
                     || !entry.is_finished() && verification::fallback(node).is_some()
             })
+            || is_held_unverified(view, name, node)
     });
     for (name, node) in selected.iter().copied() {
         let entry = view.entries.get(name);
@@ -673,6 +683,16 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
         }
     }
     selection
+}
+
+/// Returns `true` if another operation still verifies or undoes an image on a node of this upgrade.
+/// After a renaming, that is the same image, which must not reach the next node meanwhile.
+fn is_held_unverified(view: &View<'_>, name: &str, node: &Node) -> bool {
+    view.busy_nodes.contains_key(name)
+        && is_unverified(node)
+        && view.node_op.purpose() == Purpose::Install
+        && !node.is_protected()
+        && !view.entries.get(name).is_some_and(NodeStatus::is_finished)
 }
 
 /// Starts the preflight of a node or gives it a slot, if possible. The node must be the last one in

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use api_types::agent::{NodeRole, UpgradeCode};
 use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, types};
-use api_types::finished::{Finished, OperationResult};
+use api_types::finished::{Finished, OperationResult, UNKNOWN_RESULT};
 use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
     InternalStatus, NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeReason,
@@ -19,7 +19,7 @@ use operator_runtime::conditions;
 use operator_runtime::text::one_line;
 
 use crate::rollout::selection::{Selection, Stop};
-use crate::rollout::unexamined;
+use crate::rollout::{degradation, unexamined};
 use crate::state::blocker::Blocker;
 use crate::state::observed::label;
 use crate::state::text::{first_few, sentences};
@@ -90,14 +90,17 @@ pub(crate) fn restored(
     let summary = Summary {
         phase: match end.result {
             OperationResult::Completed => Phase::Completed,
-            OperationResult::Failed => Phase::Failed,
+            OperationResult::Failed | OperationResult::Unknown => Phase::Failed,
         },
         is_progressing: false,
         reason: Reason::Restored,
-        message: format!(
-            "The operation had finished before it was restored, and the results of its nodes are \
-             lost.{cordoned} To run it again, create a new NodeOp."
-        ),
+        message: match end.result {
+            OperationResult::Completed | OperationResult::Failed => format!(
+                "The operation had finished before it was restored, and the results of its nodes \
+                 are lost.{cordoned} To run it again, create a new NodeOp."
+            ),
+            OperationResult::Unknown => format!("{UNKNOWN_RESULT}{cordoned}"),
+        },
     };
     let mut status = NodeOpStatus {
         phase: Some(summary.phase),
@@ -130,6 +133,7 @@ pub(crate) fn next(
     let counts = count(&entries, selection);
     let mut summary = summary(node_op, &entries, selection, &counts);
     summary.message += &fallen_back(selection);
+    summary.message += &degradation::caveats(&rollout);
     let has_started = !entries
         .values()
         .all(|entry| entry.internal.node_uid.is_none());
@@ -222,6 +226,7 @@ fn waiting_for(blocker: Option<&Blocker>) -> &'static str {
         Some(Reason::BeforeFirstNode | Reason::BeforeFirstNodeFailed) => {
             "Waiting for the Job of spec.beforeFirstNode."
         }
+        Some(Reason::AwaitingWorkloads) => "Waiting for workloads to recover.",
         Some(Reason::ControlPlaneBusy) => "Waiting for another control-plane node.",
         _ => "Waiting for earlier nodes.",
     }
@@ -256,14 +261,16 @@ pub(crate) fn refresh_message(
 ) {
     let counts = status.summary.clone().unwrap_or_default();
     // Nodes may have been relabeled since, and the message has to agree with the counts.
-    let not_started = status.rollout.clone().unwrap_or_default().not_started;
+    let rollout = status.rollout.clone().unwrap_or_default();
+    let caveats = degradation::caveats(&rollout);
+    let not_started = rollout.not_started;
     if signed(not_started.len()) == counts.pending {
         (selection.protected, selection.pending) = not_started
             .into_iter()
             .partition(|name| selection.protected.contains(name));
     }
     let summary = final_summary(node_op, &status.node_statuses, &selection, &counts);
-    let message = summary.message + &fallen_back(&selection);
+    let message = summary.message + &fallen_back(&selection) + &caveats;
     for condition in &mut status.conditions {
         condition.message = one_line(&message, MAX_CONDITION_BYTES);
     }
@@ -363,7 +370,7 @@ fn summary(
     let has_started = status.is_some_and(|status| status.start_time.is_some());
     let has_none = (names_nodes || has_started) && selection.protected.is_empty();
     let has_results = !entries.is_empty() || selection.stop.is_some() || has_none;
-    if is_idle && none_is_left && has_results {
+    if is_idle && none_is_left && has_results && !selection.awaits_cluster {
         return final_summary(node_op, entries, selection, counts);
     }
     let done = format_node_count(counts.completed, counts.total);
@@ -448,7 +455,9 @@ fn final_summary(
     ]
     .concat();
     let is_replaced = selection.stop == Some(Stop::Replaced);
-    if counts.failed == 0 && selection.pending.is_empty() && !(is_replaced && entries.is_empty()) {
+    let is_degraded = matches!(selection.stop, Some(Stop::Degraded(_)));
+    let has_succeeded = counts.failed == 0 && selection.pending.is_empty() && !is_degraded;
+    if has_succeeded && !(is_replaced && entries.is_empty()) {
         let nodes = match counts.total {
             total if !selection.protected.is_empty() => format_node_count(counts.completed, total),
             0 => "0 nodes".to_owned(),
@@ -489,7 +498,10 @@ fn final_summary(
     // A retry finds the change on a node that has rebooted with it, and repairs nothing.
     let has_tried_change = node_op.spec.fallback_after_seconds.is_some()
         && entries.values().any(NodeStatus::may_have_booted_image);
-    let retry = if should_retry(entries, None) && !is_replaced && !has_tried_change {
+    let retry = if is_degraded {
+        let steps = degradation::next_steps(node_op, entries, !selection.pending.is_empty());
+        format!(" {steps}").trim_end().to_owned()
+    } else if should_retry(entries, None) && !is_replaced && !has_tried_change {
         format!(" To retry, run `{}`.", retry_command(node_op))
     } else {
         String::new()
@@ -618,6 +630,7 @@ fn why_stopped(selection: &Selection) -> (Reason, String) {
             Reason::Replaced,
             ", because a new NodeOp takes the place of this one".to_owned(),
         ),
+        Some(Stop::Degraded(cause)) => (Reason::ClusterDegraded, format!(". {cause}")),
         _ if selection.pending.is_empty() => (Reason::NodeFailed, String::new()),
         Some(Stop::BeforeFirstNode(why)) => {
             (Reason::BeforeFirstNodeFailed, format!(", because {why}"))
@@ -673,7 +686,7 @@ fn new_nodes(
 
 /// Returns the command that tries again on the nodes that did not succeed. The NodeOps of an
 /// upgrade are retried through the upgrade.
-fn retry_command(node_op: &NodeOp) -> String {
+pub(super) fn retry_command(node_op: &NodeOp) -> String {
     let name =
         label(node_op, LABEL_NODEOPUPGRADE).map_or_else(|| node_op.name_any(), str::to_owned);
     let namespace = node_op.namespace().unwrap_or_default();
@@ -749,8 +762,11 @@ fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
                     verified_boot_id: entry.internal.verified_boot_id.take(),
                     recheck: entry.internal.recheck,
                     pod_lacks_image: entry.internal.pod_lacks_image,
+                    broken_workloads: std::mem::take(&mut entry.internal.broken_workloads),
+                    evidence: entry.internal.evidence.take(),
                     has_returned: entry.internal.has_returned,
                     has_left_image: entry.internal.has_left_image,
+                    is_undone: entry.internal.is_undone,
                     node_uid: entry.internal.node_uid.take(),
                     ..InternalStatus::default()
                 },

@@ -109,8 +109,22 @@ impl Window {
 }
 
 fn parse_schedule(text: &str) -> Result<Crontab, String> {
-    // In a CronJob, a question mark means the same as a star.
-    let fields: Vec<&str> = text
+    if text.contains("TZ=") {
+        return Err(format!(
+            "\"{text}\" names a time zone. Move that to timeZone"
+        ));
+    }
+    let expanded = match text.trim() {
+        "@yearly" | "@annually" => "0 0 1 1 *",
+        "@monthly" => "0 0 1 * *",
+        "@weekly" => "0 0 * * 0",
+        "@daily" | "@midnight" => "0 0 * * *",
+        "@hourly" => "0 * * * *",
+        fields => fields,
+    };
+    // In a CronJob, names have any case, and a question mark means the same as a star.
+    let expanded = expanded.to_ascii_uppercase();
+    let fields: Vec<&str> = expanded
         .split_whitespace()
         .map(|field| if field == "?" { "*" } else { field })
         .collect();

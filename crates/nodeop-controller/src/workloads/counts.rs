@@ -80,6 +80,11 @@ pub(crate) struct PodCounts {
     pub starting: u32,
     /// The unready Pods that were unready before the drain too, or have a broken template.
     pub already_unready: u32,
+    /// The Ready Pods that were unready before the drain.
+    pub recovered: u32,
+    /// `true` if a starting Pod on this node or on an upgraded one does not run. A Pod that only
+    /// fails its probe may have become the standby of a replica that has recovered.
+    pub has_stopped_on_rebooted_node: bool,
     /// The Pods without a node.
     pub unscheduled: u32,
     /// The Pods that are shutting down, and are not late.
@@ -141,10 +146,12 @@ impl PodCounts {
             _ => pod.is_available(),
         };
         if is_ready {
+            self.recovered += u32::from(record.was_unready(pod));
             self.add_ready(pod, &location, now);
             return;
         }
-        if Cause::from_pod(pod).is_normal_start() {
+        let cause = Cause::from_pod(pod);
+        if cause.is_normal_start() {
             self.newest_starting = least(self.newest_starting, readiness_age(pod, now));
         }
         if record.was_unready(pod) && !has_restarted {
@@ -161,6 +168,7 @@ impl PodCounts {
         }
         let is_upgraded = matches!(location, Location::UpgradedNode(_));
         if is_upgraded || location == Location::ThisNode {
+            self.has_stopped_on_rebooted_node |= cause != Cause::Running;
             self.first_unready_created =
                 least(self.first_unready_created.take(), pod.creation_timestamp());
         }

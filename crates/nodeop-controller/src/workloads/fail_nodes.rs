@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 
 use api_types::NodeExt as _;
-use api_types::nodeop::{NodeOp, NodeState, NodeStatus, advice};
-use k8s_openapi::api::core::v1::Node;
+use api_types::advice;
+use api_types::nodeop::{NodeOp, NodeState, NodeStatus};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
 use super::counts::{Evidence, MAX_FAILED_UPGRADED_NODES, MissingReplicas};
+use super::evidence::broken_workloads;
+use super::inventory;
 use super::record::RecordedWorkloads;
 use super::unready::UnreadyPod;
-use crate::annotations::claims::{self, claimed_by};
-use crate::annotations::marks;
+use crate::annotations::claims::claimed_by;
+use crate::annotations::node_record::NodeRecord;
+use crate::annotations::writer;
 use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{self, StepOutcome};
@@ -51,6 +54,7 @@ pub(crate) struct Suspect {
     /// What to check about the unready Pod.
     about_pod: String,
     pod_lacks_image: bool,
+    broken_workloads: BTreeMap<String, u32>,
 }
 
 /// Returns the failure of a node whose own workloads are not back after its reboot.
@@ -61,6 +65,7 @@ pub(super) fn failure(
     evidence: &[Evidence<'_>],
 ) -> StepOutcome {
     entry.internal.pod_lacks_image = only_images_are_missing(evidence);
+    entry.internal.broken_workloads = broken_workloads(node_op, evidence);
     let reason = if evidence
         .iter()
         .any(|(missing, _)| missing.workload.is_daemon_set())
@@ -97,6 +102,7 @@ pub(super) fn suspects(
             cause: cause(node_op, &evidence),
             about_pod: about_pod(&evidence),
             pod_lacks_image: only_images_are_missing(&evidence),
+            broken_workloads: broken_workloads(node_op, &evidence),
         })
         .collect()
 }
@@ -114,6 +120,7 @@ pub(crate) async fn fail_suspects(
         cause,
         about_pod,
         pod_lacks_image,
+        broken_workloads,
     } in suspects
     {
         if failed.len() >= MAX_FAILED_UPGRADED_NODES {
@@ -121,10 +128,15 @@ pub(crate) async fn fail_suspects(
         }
         let mut entry = completed_entry(reconcile, &name).await?;
         // Write the Node first: once the status says `Failed`, no reconcile would retry this.
-        let Some(node) = add_to_record(reconcile, &name, workloads).await? else {
+        let marked = writer::update(reconcile.context, &name, |record| {
+            add_to_record(record, &workloads).then(|| {
+                record.fail_after_success(reconcile.node_op);
+                record.node().clone()
+            })
+        });
+        let Some(node) = marked.await?.flatten() else {
             continue;
         };
-        marks::set_after_success(reconcile.context, reconcile.node_op, &node).await?;
 
         let state = if node.is_cordoned() {
             "The node was left cordoned"
@@ -140,6 +152,7 @@ pub(crate) async fn fail_suspects(
         }
         entry.state = Some(NodeState::Unverified);
         entry.internal.pod_lacks_image = pod_lacks_image;
+        entry.internal.broken_workloads = broken_workloads;
         entry.internal.watched_until = None;
         entry.internal.node_uid = node.uid();
         entry.role.get_or_insert(node.role());
@@ -154,21 +167,16 @@ pub(crate) async fn fail_suspects(
     Ok(())
 }
 
-/// Makes the next reboot or verification of another node wait for these workloads too. Returns that
-/// Node, unless it is gone or an operation has claimed it.
-pub(super) async fn add_to_record(
-    reconcile: &ReconcileContext<'_>,
-    name: &str,
-    record: RecordedWorkloads,
-) -> Result<Option<Node>> {
-    let node = claims::read_node(reconcile.context, name).await?;
-    let Some(node) = node.filter(|node| claimed_by(node).is_none()) else {
-        return Ok(None);
-    };
-    let mut record = record.assume_short();
-    record.inherit(RecordedWorkloads::from_node(&node));
-    marks::set_record(reconcile.context, &node, record.bounded().to_annotation()).await?;
-    Ok(Some(node))
+/// Makes the next reboot or verification of another node wait for these workloads too. Returns
+/// `false` if an operation has claimed that node.
+pub(super) fn add_to_record(record: &mut NodeRecord<'_>, workloads: &RecordedWorkloads) -> bool {
+    if claimed_by(record.node()).is_some() {
+        return false;
+    }
+    let mut workloads = workloads.clone().assume_short();
+    workloads.inherit(RecordedWorkloads::from_node(record.node()));
+    inventory::store(record, &workloads.bounded());
+    true
 }
 
 /// Returns the entry of an upgraded node. If an earlier NodeOp upgraded the node, the entry comes

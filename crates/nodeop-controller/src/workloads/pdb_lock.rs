@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use api_types::names::LABEL_OPERATION;
+use api_types::names::{ANNOTATION_WORKLOADS, LABEL_OPERATION};
 use k8s_openapi::api::core::v1::Node;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
 
 use super::record::RecordedWorkloads;
-use crate::annotations::claims::claimed_by;
+use crate::annotations::claims::{claimed_by, unreadable_claimant};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
 use crate::state::observed::name;
@@ -51,7 +51,18 @@ fn pdb_wait(node: &Node, other: &Node, pdbs: &BTreeSet<String>) -> Option<StepOu
     if pdbs.is_empty() || name(other) == name(node) {
         return None;
     }
-    let owner = claimed_by(other)?.display();
+    let owner = match claimed_by(other) {
+        Some(owner) => owner.display(),
+        None => unreadable_claimant(other)?,
+    };
+    if RecordedWorkloads::is_unreadable(other) {
+        let message = format!(
+            "Waiting until NodeOp {owner} is done with node {}. Its annotation \
+             {ANNOTATION_WORKLOADS} cannot be read, so both nodes may share a PodDisruptionBudget.",
+            name(other)
+        );
+        return Some(StepOutcome::wait(WaitReason::BudgetBusy, message));
+    }
     let busy = RecordedWorkloads::from_node(other).pdbs;
     let pdb = busy.intersection(pdbs).next()?;
     let message = format!(
@@ -64,7 +75,7 @@ fn pdb_wait(node: &Node, other: &Node, pdbs: &BTreeSet<String>) -> Option<StepOu
 
 #[cfg(test)]
 mod tests {
-    use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_WORKLOADS};
+    use api_types::names::ANNOTATION_CLAIMED_BY;
     use serde_json::json;
 
     use super::*;
@@ -80,5 +91,21 @@ mod tests {
         let pdbs = BTreeSet::from(["shop/db".to_owned()]);
         assert!(pdb_wait(&a, &b, &pdbs).is_some());
         assert!(pdb_wait(&a, &a, &pdbs).is_none());
+    }
+
+    #[test]
+    fn unreadable_annotation_keeps_pdb_busy() {
+        let own = parse(&json!({"metadata": {"name": "a"}}));
+        let pdbs = BTreeSet::from(["shop/db".to_owned()]);
+        for (claim, record, waits) in [
+            ("shop/rollout@1", "{", true),
+            ("{", r#"{"budgets":["shop/db"]}"#, true),
+            ("shop/rollout@1", "{}", false),
+        ] {
+            let annotations = json!({ANNOTATION_CLAIMED_BY: claim, ANNOTATION_WORKLOADS: record});
+            let other = parse(&json!({"metadata": {"name": "b", "annotations": annotations}}));
+            let wait = pdb_wait(&own, &other, &pdbs);
+            assert_eq!(wait.is_some(), waits, "{claim} {record}");
+        }
     }
 }

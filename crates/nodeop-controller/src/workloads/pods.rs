@@ -105,7 +105,7 @@ impl Revisions {
 }
 
 /// Returns a short hash that identifies the template of a StatefulSet's Pod in the whole cluster.
-pub(super) fn revision_id(pod: &Pod) -> Option<String> {
+pub(crate) fn revision_id(pod: &Pod) -> Option<String> {
     let revision = pod.labels().get("controller-revision-hash")?;
     Some(short_hash(&[&pod.namespace()?, revision]))
 }
@@ -195,6 +195,28 @@ pub(super) fn is_finishing(pod: &Pod) -> bool {
         .any(|ended| ended.exit_code == 0);
     matches!(pod.phase(), Some("Succeeded" | "Failed"))
         || (pod.runs_to_completion() && has_succeeded_partly)
+}
+
+/// Returns `true` if a Pod that never restarts, such as that of a virtual machine, has started
+/// since its node `host` came up, has failed by itself, and is younger than half of the `timeout`.
+///
+/// An owner that still wants the Pod has created another one by then, while the failed step of a
+/// workflow stays. The kubelet gives a reason when it ends a Pod, as in a shutdown or an eviction.
+pub(super) fn has_just_failed(
+    pod: &Pod,
+    host: Option<&Node>,
+    timeout: SignedDuration,
+    now: Timestamp,
+) -> bool {
+    let (Some(status), Some(created)) = (&pod.status, pod.creation_timestamp()) else {
+        return false;
+    };
+    let started = status.start_time.as_ref().unwrap_or(&created).0;
+    pod.runs_to_completion()
+        && pod.phase() == Some("Failed")
+        && status.reason.is_none()
+        && Some(started) >= host.and_then(Node::readiness_since)
+        && now.duration_since(created.0) <= timeout / 2
 }
 
 /// Returns how long the previous run of a container lasted, if the kubelet still knows.

@@ -2,8 +2,11 @@
 //! memory does not grow with the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 
+use api_types::nodeop::NodeStep;
 use api_types::{NodeExt as _, PodExt as _};
+use futures::TryStreamExt as _;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, PodTemplateSpec};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -13,7 +16,7 @@ use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
 use super::counts::{Baseline, Location, MissingReplicas, PodCounts, WorkloadCounts, least};
-use super::pods::{Runs, is_finishing, may_be_between_crashes, may_crash_again};
+use super::pods::{Runs, has_just_failed, is_finishing, may_be_between_crashes, may_crash_again};
 use super::record::RecordedWorkloads;
 use super::workload::{ReadyCounts, Workload};
 use crate::annotations::repair::needs_repair;
@@ -21,6 +24,7 @@ use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
 use crate::state::placement;
+use crate::state::timeouts::workload_timeout;
 
 /// Maximum number of workloads that are counted on one node. This is more than fit into a workload
 /// record, so the record still reports that it has omitted some.
@@ -73,6 +77,22 @@ pub(super) async fn visit_all_pods(
     };
     let params = ListParams::default().fields(&selector);
     context.list_filtered(&params, keep_none).await.map(drop)
+}
+
+/// Like [`visit_all_pods`], in the whole cluster. Each page gets the whole timeout of a request, or
+/// no operation could start in a large cluster.
+pub(super) async fn visit_cluster(
+    context: &Context,
+    mut visit: impl FnMut(Workload, &Pod),
+) -> Result<()> {
+    let requests = &context.requests;
+    let mut pods = pin!(requests.stream::<Pod>(&ListParams::default()));
+    while let Some(pod) = requests.read("list pods", pods.try_next()).await? {
+        if let Some(workload) = Workload::for_pod(&pod) {
+            visit(workload, &pod);
+        }
+    }
+    Ok(())
 }
 
 /// Returns the number of Ready Pods that each workload has on a node. A Pod that may be between two
@@ -136,6 +156,10 @@ pub(super) async fn count_workloads(
         ..WorkloadCounts::default()
     };
     for mut candidate in workloads {
+        // A replica that has recovered since the claim must not hide one that the image has broken.
+        if candidate.pods.has_stopped_on_rebooted_node {
+            candidate.expected = candidate.expected.saturating_add(candidate.pods.recovered);
+        }
         let recorded = candidate.expected;
         // An autoscaler may answer a crashing replacement with a further Pod on the old image, and
         // so restore the count. A stuck rollout looks the same, but had unready Pods at the claim.
@@ -243,16 +267,37 @@ async fn count_each(
         let count = |workload: Workload, pod: &Pod| {
             if let Some(workload) = workloads.get_mut(&workload) {
                 let location = locate(reconcile, node, pod);
+                if is_finishing(pod) && !has_failed_after_reboot(reconcile, pod, &location) {
+                    return;
+                }
                 if location == Location::ThisNode && pod.is_available() {
                     current_runs.add(pod);
                 }
                 workload.pods.add(pod, location, baseline);
             }
         };
-        visit_pods(reconcile.context, scope, count).await?;
+        visit_all_pods(reconcile.context, scope, count).await?;
         counted.extend(workloads.into_values());
     }
     Ok((counted, current_runs))
+}
+
+/// Returns `true` if a Pod that has ended counts as unready, because the reboot may be the cause.
+fn has_failed_after_reboot(
+    reconcile: &ReconcileContext<'_>,
+    pod: &Pod,
+    location: &Location,
+) -> bool {
+    let host = pod.node_name().unwrap_or_default();
+    let has_rebooted = match location {
+        Location::ThisNode => reconcile
+            .recorded_entry(host)
+            .and_then(|entry| entry.step)
+            .is_some_and(NodeStep::has_finished_reboot),
+        _ => matches!(location, Location::UpgradedNode(_)),
+    };
+    let timeout = workload_timeout(&reconcile.node_op.spec);
+    has_rebooted && has_just_failed(pod, reconcile.host_of(pod), timeout, reconcile.now)
 }
 
 fn locate(reconcile: &ReconcileContext<'_>, node: &str, pod: &Pod) -> Location {

@@ -5,13 +5,14 @@
 //! a failed operation, and the records of thousands of nodes would not fit into one object.
 //!
 //! A record that outlasts its claim has two parts, which expire separately. The next claim of the
-//! same node inherits `ready`, as long as `claim` says so. The field `short` concerns the drains of
-//! all nodes, until `shortfall` has seen its workloads whole.
+//! same node inherits `ready`, as long as `inventory` says so. The field `short` concerns the
+//! drains of all nodes, until `shortfall` has seen its workloads whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
 use api_types::PodExt as _;
+use api_types::baseline::TaintsAndDevices;
 use api_types::names::ANNOTATION_WORKLOADS;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -19,6 +20,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::pods::{pod_id, revision_id};
+use super::unready::Cause;
 use super::workload::{ReadyCounts, Workload};
 use crate::state::observed::annotation;
 
@@ -53,6 +55,10 @@ pub(crate) struct RecordedWorkloads {
     /// it finds a Ready Pod with that template.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub broken_revisions: BTreeSet<String>,
+    /// Like `broken_revisions`, for templates whose Pod had a pull or configuration error. A
+    /// healthy rollout may show such an error for a moment, so it excuses only errors of its kind.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unstarted_revisions: BTreeSet<String>,
     /// The number of further workloads for which `ready` has no room.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub omitted: Option<NonZeroUsize>,
@@ -75,6 +81,9 @@ pub(crate) struct RecordedWorkloads {
     /// Those of `short` that lack a Pod, or have got it only minutes ago.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unreplaced: BTreeSet<Workload>,
+    /// The taints that the node has gained in an upgrade, and the devices that it has lost.
+    #[serde(skip_serializing_if = "TaintsAndDevices::is_empty")]
+    pub changes: TaintsAndDevices,
 }
 
 impl RecordedWorkloads {
@@ -86,9 +95,16 @@ impl RecordedWorkloads {
             .bounded()
     }
 
+    /// Returns `true` if the node has a record that [`Self::from_node`] cannot read.
+    pub(crate) fn is_unreadable(node: &Node) -> bool {
+        annotation(node, ANNOTATION_WORKLOADS)
+            .is_some_and(|json| serde_json::from_str::<Self>(json).is_err())
+    }
+
     /// Returns the value of the annotation. `None` if there is nothing to record.
     pub(crate) fn to_annotation(&self) -> Option<String> {
-        if self.ready.is_empty() && self.pdbs.is_empty() && self.short.is_empty() {
+        let has_workloads = !(self.ready.is_empty() && self.short.is_empty());
+        if !has_workloads && self.pdbs.is_empty() && self.changes.is_empty() {
             return None;
         }
         serde_json::to_string(self).ok()
@@ -97,7 +113,10 @@ impl RecordedWorkloads {
     /// Returns `true` if the Pod was not Ready before the drain either, or has a node and a
     /// template that did not work then.
     pub(crate) fn was_unready(&self, pod: &Pod) -> bool {
-        let is_broken = revision_id(pod).is_some_and(|id| self.broken_revisions.contains(&id));
+        let is_broken = revision_id(pod).is_some_and(|id| {
+            self.broken_revisions.contains(&id)
+                || (self.unstarted_revisions.contains(&id) && Cause::from_pod(pod).prevents_start())
+        });
         self.unready.contains(&pod_id(pod)) || (is_broken && pod.node_name().is_some())
     }
 
@@ -118,6 +137,7 @@ impl RecordedWorkloads {
             unready: self.unready.clone(),
             stuck: self.stuck.clone(),
             broken_revisions: self.broken_revisions.clone(),
+            unstarted_revisions: self.unstarted_revisions.clone(),
             ..Self::default()
         }
     }
@@ -164,6 +184,7 @@ impl RecordedWorkloads {
             unready: self.unready.clone(),
             stuck: self.stuck.clone(),
             broken_revisions: self.broken_revisions.clone(),
+            unstarted_revisions: self.unstarted_revisions.clone(),
             ..Self::default()
         }
         .with_short_of(self)
@@ -194,8 +215,12 @@ impl RecordedWorkloads {
         self.unready.extend(earlier.unready);
         self.stuck.extend(earlier.stuck);
         self.broken_revisions.extend(earlier.broken_revisions);
+        self.unstarted_revisions.extend(earlier.unstarted_revisions);
         self.inherited = !earlier.ready.is_empty() && earlier.interrupted_at.is_none();
         self.unreplaced.extend(earlier.unreplaced);
+        if !earlier.changes.is_empty() {
+            self.changes = earlier.changes;
+        }
         raise(&mut self.ready, earlier.ready);
         raise(&mut self.short, earlier.short);
     }
@@ -206,6 +231,8 @@ impl RecordedWorkloads {
         self.stuck.extend(other.stuck.iter().cloned());
         self.broken_revisions
             .extend(other.broken_revisions.iter().cloned());
+        self.unstarted_revisions
+            .extend(other.unstarted_revisions.iter().cloned());
         for (workload, count) in &mut self.ready {
             *count = other
                 .ready
@@ -253,12 +280,9 @@ impl RecordedWorkloads {
                 .into_iter()
                 .filter(|workload| ready.contains_key(workload))
                 .collect(),
-            unready: first_that_fit(self.unready, String::len)
-                .take(MAX_UNREADY)
-                .collect(),
-            broken_revisions: first_that_fit(self.broken_revisions, String::len)
-                .take(MAX_UNREADY)
-                .collect(),
+            unready: first_ids(self.unready),
+            broken_revisions: first_ids(self.broken_revisions),
+            unstarted_revisions: first_ids(self.unstarted_revisions),
             ready,
             pdbs: first_that_fit(self.pdbs, String::len).collect(),
             ..self
@@ -272,6 +296,10 @@ pub(super) fn raise(counts: &mut ReadyCounts, others: ReadyCounts) {
         let known = counts.entry(workload).or_default();
         *known = count.max(*known);
     }
+}
+
+fn first_ids(ids: BTreeSet<String>) -> BTreeSet<String> {
+    first_that_fit(ids, String::len).take(MAX_UNREADY).collect()
 }
 
 fn first_that_fit<T>(

@@ -28,18 +28,19 @@ use k8s_openapi::api::core::v1::{Event, Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use kube::api::ListParams;
-use operator_runtime::api::Result;
+use operator_runtime::api::{Result, unless_changed};
 use operator_runtime::text::one_line;
 
 use super::counts::least;
+use super::inventory;
 use super::pods::{is_finishing, is_steady, may_crash_again};
 use super::read::{Desired, FAILED_CREATE, Scope, desired, is_ignored, visit_all_pods};
 use super::record::{RecordedWorkloads, raise};
 use super::unready::Cause;
 use super::workload::{ReadyCounts, Workload};
 use crate::annotations::claims::claimed_by;
-use crate::annotations::marks;
 use crate::annotations::repair::needs_repair;
+use crate::annotations::writer;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
@@ -348,8 +349,14 @@ pub(crate) async fn review(context: &Context) -> Result<BTreeMap<String, usize>>
         if !after.short.is_empty() {
             remaining.insert(node.name_any(), after.short.len());
         }
-        if after != before && claimed_by(node).is_none() {
-            marks::update_record(context, node, after.to_annotation()).await?;
+        if after != before {
+            let updated = writer::update_from(context, node, |record| {
+                let node = record.node();
+                if claimed_by(node).is_none() && RecordedWorkloads::from_node(node) == before {
+                    inventory::store(record, &after);
+                }
+            });
+            unless_changed(updated.await)?;
         }
     }
     Ok(remaining)

@@ -2,6 +2,7 @@
 //! then stay Ready. The rules for the workloads are in `after_reboot`.
 
 use api_types::NodeExt as _;
+use api_types::names::ANNOTATION_WORKLOADS;
 use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, Soak, WorkloadWait};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -10,13 +11,15 @@ use operator_runtime::api::Result;
 
 use super::after_reboot::{Cluster, Wait, WorkloadAction};
 use super::counts::MissingReplicas;
+use super::evidence::{self, Judgment};
 use super::fail_nodes::{self, Afterward, StepVerdict};
 use super::pods::Runs;
 use super::record::RecordedWorkloads;
 use super::timer::WaitTimer;
 use super::workload::Workload;
-use super::{log, read, shortfall};
-use crate::annotations::claims::{self, cordoned_by};
+use super::{log, read, shortfall, taints_and_devices};
+use crate::annotations::claims::cordoned_by;
+use crate::annotations::writer;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, set_warning};
 use crate::state::observed::name;
@@ -48,10 +51,21 @@ pub(crate) async fn soaking(
     let is_first =
         entry.internal.soak.is_none() && entry.reason != Some(NodeReason::WorkloadsNotReady);
     if spec.disrupts() && (is_first || cordoned_by(node).is_some()) {
-        claims::uncordon(reconcile.context, name(node), &reconcile.owner).await?;
+        writer::update(reconcile.context, name(node), |record| {
+            record.uncordon(&reconcile.owner);
+        })
+        .await?;
     }
     if spec.rollout.workload_timeout() == 0 {
         entry.internal.workloads = None;
+    }
+    if entry.internal.workloads.is_some() && RecordedWorkloads::is_unreadable(node) {
+        let why = format!(
+            "The node's workloads are unknown, because its annotation {ANNOTATION_WORKLOADS} \
+             cannot be read. Check them, and remove the annotation."
+        );
+        let wait = StepOutcome::wait(WaitReason::RequestRejected, why);
+        return Ok(StepVerdict::Own(wait));
     }
     restart_after_outage(reconcile, node, entry);
     if node.is_ready()
@@ -60,6 +74,17 @@ pub(crate) async fn soaking(
         return Ok(verdict);
     }
     let outcome = continue_soak(spec, node, entry, verify_output, reconcile.now);
+    // This wait follows that for the workloads, which may install a driver or remove a taint.
+    if node.is_ready()
+        && let Some(wait) = taints_and_devices::wait(reconcile, node, entry).await?
+    {
+        return Ok(StepVerdict::Own(wait));
+    }
+    if matches!(outcome, StepOutcome::Completed(_))
+        && evidence::judge(reconcile, node, entry).await? == Judgment::Pending
+    {
+        return Ok(StepVerdict::Own(StepOutcome::InProgress));
+    }
     Ok(StepVerdict::Own(outcome))
 }
 
@@ -92,8 +117,11 @@ fn continue_soak(
 
 /// Starts the soak again if the node has not been Ready all along.
 fn restart_after_outage(reconcile: &ReconcileContext<'_>, node: &Node, entry: &mut NodeStatus) {
-    let has_recovered =
-        node.is_ready() && !matches!(entry.reason, None | Some(NodeReason::WorkloadsNotReady));
+    let was_ready = matches!(
+        entry.reason,
+        None | Some(NodeReason::WorkloadsNotReady | NodeReason::NewTaintOrLostDevice)
+    );
+    let has_recovered = node.is_ready() && !was_ready;
     // The node's clock may be wrong, so its time is only compared with its own earlier value.
     let transition = node.readiness_since().map(Time);
     let ended = entry
@@ -178,8 +206,10 @@ async fn act(
         }
         WorkloadAction::RepairFirst(other) => {
             let workloads = record.only(missing_replicas.iter().map(|missing| &missing.workload));
-            let heir = fail_nodes::add_to_record(reconcile, other, workloads).await?;
-            if heir.is_none() {
+            let is_added = writer::update(reconcile.context, other, |record| {
+                fail_nodes::add_to_record(record, &workloads)
+            });
+            if is_added.await? != Some(true) {
                 return Ok(missing_replicas
                     .first()
                     .map(|missing| StepVerdict::Own(waiting_for(missing))));

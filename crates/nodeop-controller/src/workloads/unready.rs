@@ -65,6 +65,11 @@ impl Cause {
         }
     }
 
+    /// Returns `true` for an error that keeps a container from running at all.
+    pub(super) fn prevents_start(&self) -> bool {
+        matches!(self, Self::NoImage(_) | Self::NotCreated(_))
+    }
+
     /// The reasons come from the kubelet's `images` and `kuberuntime` packages.
     fn from_container(container: &ContainerStatus) -> Option<Self> {
         let state = container.state.as_ref()?;

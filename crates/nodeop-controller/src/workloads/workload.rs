@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::observed::controller;
 
 /// The namespace in which k3s, k0s and other distributions run their addons.
-pub(super) const ADDON_NAMESPACE: &str = "kube-system";
+pub(crate) const ADDON_NAMESPACE: &str = "kube-system";
 /// The names of this operator's Deployments, without a prefix that Kustomize may add.
 /// The warnings of a preview omit them, because they keep their state in the cluster.
 pub(crate) const OWN_DEPLOYMENTS: [&str; 4] = [

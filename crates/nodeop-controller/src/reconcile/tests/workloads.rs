@@ -1,5 +1,9 @@
 //! G9: after its reboot, a node waits for its workloads.
 
+mod hidden_damage;
+mod taints_and_devices;
+mod whole_cluster;
+
 use super::*;
 
 /// Returns a cluster in which a DaemonSet Pod with this last state became Ready just before the
@@ -13,6 +17,14 @@ async fn restarted_before_the_drain(last_state: &Value) -> World {
     set_pod_ready(&world, "agent-0", false);
     pass_verification(&mut world).await;
     world
+}
+
+/// Makes a Pod unready, because its container waits for this reason.
+fn set_waiting(world: &World, pod: &str, reason: &str) {
+    set_pod_ready(world, pod, false);
+    let containers = [container("app", &json!({"waiting": {"reason": reason}}))];
+    let status = json!({"status": {"containerStatuses": containers}});
+    world.patch(&pod_path(pod), status);
 }
 
 fn ran_until(time: &str) -> Value {
@@ -457,7 +469,6 @@ mod replicas {
         let mut world = rolling(&["a", "b"], &json!({"excludeNodes": ["b"]}));
         deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
         world.reach("a", NodeStep::Verifying).await;
-        add_unready_pod(&world, "ReplicaSet", "web-1", "b");
         wait_out_workload_timeout(&mut world).await;
         assert_eq!(world.status().phase, Some(Phase::Completed));
         assert!(world.status().message.unwrap().contains("shop/web"));

@@ -35,6 +35,24 @@ fn window_crosses_midnight_in_its_zone() {
 }
 
 #[test]
+fn schedule_may_be_spelled_as_in_cron_job() {
+    for (schedule, next) in [
+        ("@yearly", "2028-01-01T00:00"),
+        ("@annually", "2028-01-01T00:00"),
+        ("@monthly", "2027-02-01T00:00"),
+        ("@weekly", "2027-01-10T00:00"),
+        ("@daily", "2027-01-06T00:00"),
+        (" @midnight ", "2027-01-06T00:00"),
+        ("@hourly", "2027-01-05T11:00"),
+        ("0 22 * jul Sat-sat", "2027-07-03T22:00"),
+    ] {
+        let windows = windows(&[&format!("{{schedule: '{schedule}', duration: 1m}}")]);
+        let found = next_at(&windows, "2027-01-05T10:30:00Z").unwrap();
+        assert!(found.starts_with(next), "{schedule}: {found}");
+    }
+}
+
+#[test]
 fn window_opens_once_when_clock_changes() {
     let windows = windows(&["{schedule: '30 2 * * *', timeZone: Europe/Berlin, duration: 45m}"]);
     for (now, next) in [
@@ -145,6 +163,10 @@ fn error_quotes_invalid_token() {
         (
             "{schedule: '0 22 * * 6 Europe/Berlin', duration: 6h}",
             "does not have five fields",
+        ),
+        (
+            "{schedule: 'CRON_TZ=UTC 0 22 * * 6', duration: 6h}",
+            "Move that to timeZone",
         ),
         (
             "{schedule: '0 22 31 2 *', duration: 6h}",

@@ -13,7 +13,7 @@ use crate::annotations::repair::needs_repair;
 use crate::observe::capacity::takes_pods;
 use crate::state::observed::name;
 use crate::state::timeouts::{ObservedTime, min_ready};
-use crate::workloads::claim::waits_for_addons;
+use crate::workloads::inventory::waits_for_addons;
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::Workload;
 

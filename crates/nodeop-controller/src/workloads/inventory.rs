@@ -3,27 +3,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::names::ANNOTATION_UNVERIFIED;
+use api_types::names::{ANNOTATION_UNVERIFIED, ANNOTATION_WORKLOADS};
 use api_types::nodeop::{CordonOwner, NodeOp, NodeStatus};
 use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::api::Result;
 
+use super::evidence::FailedUpgrade;
 use super::pods::{
     Revisions, is_crash_looping, may_be_between_crashes, may_crash_again, pod_id, readiness_age,
 };
 use super::read::{Scope, is_ignored, ready_on_node, visit_pods};
-use super::record::{MAX_UNREADY, RecordedWorkloads};
+use super::record::{MAX_UNREADY, RecordedWorkloads, raise};
 use super::unready::Cause;
 use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
-use crate::annotations::claims::{self, Cordon, Owner, RecordChange, claimed_by};
+use crate::annotations::claims::{Cordon, Owner, claimed_by};
+use crate::annotations::node_record::NodeRecord;
 use crate::annotations::repair::has_cordon_of_failure;
-use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::{annotation, name};
 use crate::state::system::runs_failed_system;
-use crate::state::timeouts::min_ready;
+use crate::state::timeouts::{min_ready, workload_timeout};
 
 /// Maximum number of addons that a control-plane node adds to its workload record.
 const MAX_ADDONS: usize = 200;
@@ -39,7 +40,10 @@ pub(crate) async fn record(
         let earlier = RecordedWorkloads::from_node(node);
         return Ok(record.with_short_of(&earlier).bounded());
     }
-    let earlier = inheritance(node, spec.rollout.workload_timeout(), reconcile.now);
+    let mut earlier = inheritance(node, spec.rollout.workload_timeout(), reconcile.now);
+    if let Some(upgrade) = FailedUpgrade::read(reconcile).await? {
+        raise(&mut earlier.ready, upgrade.workloads);
+    }
     let mut rollouts = BTreeMap::new();
     if spec.reboot_on_success || spec.drains() {
         let others: Vec<RecordedWorkloads> = reconcile
@@ -92,6 +96,8 @@ struct Rollout {
     has_already_unready: bool,
     /// The templates of the Pods that were already unready, and are not just starting.
     failing: Revisions,
+    /// The templates of the Pods that had a pull or configuration error instead.
+    unstarted: Revisions,
 }
 
 impl Rollout {
@@ -100,8 +106,11 @@ impl Rollout {
     /// have used up the `timeout` that a replacement would get.
     fn add_already_unready(&mut self, pod: &Pod, timeout: SignedDuration, now: Timestamp) {
         self.has_already_unready = true;
-        let has_error = !Cause::from_pod(pod).is_normal_start() || is_crash_looping(pod, now);
-        if has_error || readiness_age(pod, now) >= Some(timeout) {
+        let cause = Cause::from_pod(pod);
+        let has_error = !cause.is_normal_start() || is_crash_looping(pod, now);
+        if cause.prevents_start() {
+            self.unstarted.add(pod);
+        } else if has_error || readiness_age(pod, now) >= Some(timeout) {
             self.failing.add(pod);
         }
     }
@@ -120,8 +129,12 @@ fn update_stuck_rollouts(record: &mut RecordedWorkloads, rollouts: &BTreeMap<Wor
             record
                 .broken_revisions
                 .extend(rollout.failing.ids().clone());
+            record
+                .unstarted_revisions
+                .extend(rollout.unstarted.ids().clone());
         }
         record.broken_revisions = &record.broken_revisions - rollout.ready.ids();
+        record.unstarted_revisions = &record.unstarted_revisions - rollout.ready.ids();
     }
 }
 
@@ -182,7 +195,7 @@ async fn count_in_cluster(
     let with_addons = waits_for_addons(reconcile.node_op, node);
     let spec = &reconcile.node_op.spec;
     let soak = min_ready(spec);
-    let timeout = SignedDuration::from_secs(spec.rollout.workload_timeout().into());
+    let timeout = workload_timeout(spec);
     let mut totals: ReadyCounts = record
         .without_daemon_sets()
         .ready
@@ -256,20 +269,25 @@ pub(crate) enum Ending {
 /// Removes `owner`'s claim from a node. `cordon` decides what happens to the node's cordon, and
 /// `ending` decides what happens to its [`RecordedWorkloads`]. Returns the owner of the cordon that
 /// remains, if any.
-pub(crate) async fn release(
-    context: &Context,
-    name: &str,
+pub(crate) fn release(
+    record: &mut NodeRecord<'_>,
     owner: &Owner,
     cordon: Cordon,
     ending: Ending,
-) -> Result<Option<CordonOwner>> {
-    claims::release(context, name, owner, cordon, |node| {
-        record_after(node, owner, ending, context.requests.now())
-    })
-    .await
+) -> Option<CordonOwner> {
+    if let Some(workloads) = record_after(record.node(), owner, ending, record.read_time()) {
+        store(record, &workloads);
+    }
+    record.release(owner, cordon)
 }
 
-fn record_after(node: &Node, owner: &Owner, ending: Ending, now: Timestamp) -> RecordChange {
+/// Returns the record that a release leaves on the node, or `None` if it stays as it is.
+fn record_after(
+    node: &Node,
+    owner: &Owner,
+    ending: Ending,
+    now: Timestamp,
+) -> Option<RecordedWorkloads> {
     let claimant = claimed_by(node);
     let is_own = claimant.as_ref() == Some(owner);
     // A node that is only verified again has no claim.
@@ -295,18 +313,12 @@ fn record_after(node: &Node, owner: &Owner, ending: Ending, now: Timestamp) -> R
         | Ending::RebootedShort
         | Ending::Other
         | Ending::Interrupted
-        | Ending::Failed => return RecordChange::Keep,
+        | Ending::Failed => return None,
     };
-    if after == before {
-        RecordChange::Keep
-    } else {
-        replace_with(&after.bounded())
-    }
+    (after != before).then(|| after.bounded())
 }
 
-/// Returns the change that stores this record on a Node.
-pub(crate) fn replace_with(record: &RecordedWorkloads) -> RecordChange {
-    record
-        .to_annotation()
-        .map_or(RecordChange::Remove, RecordChange::Set)
+/// Replaces the workloads that are recorded on a Node.
+pub(crate) fn store(record: &mut NodeRecord<'_>, workloads: &RecordedWorkloads) {
+    record.annotate(ANNOTATION_WORKLOADS, workloads.to_annotation());
 }
