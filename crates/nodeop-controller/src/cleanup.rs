@@ -13,6 +13,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams};
 use kube::core::NamespaceResourceScope;
+use kube::runtime::reflector::ObjectRef;
 use kube::{Resource, ResourceExt};
 use operator_runtime::api::{Result, unless_changed};
 use operator_runtime::owners::is_controlled_by;
@@ -20,9 +21,10 @@ use operator_runtime::untrusted::Untrusted;
 use serde_json::{Value, json};
 
 use crate::annotations::claims::Owner;
+use crate::annotations::verified::{self, NewBoot};
 use crate::context::Context;
-use crate::objects::label_value;
-use crate::state::observed::{Progress, label, progress};
+use crate::objects::{ANNOTATION_BOOT_ID, label_value};
+use crate::state::observed::{Progress, annotation, label, progress};
 
 /// Grace period of a reboot Pod. Once the host has accepted the reboot request, the Pod may force
 /// the reboot five minutes later, so it has to keep running until then.
@@ -152,7 +154,13 @@ pub(crate) async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<bool
             Some(NodePhase::Failed) => FailedPods::Keep,
             _ => FailedPods::Delete,
         };
-        if is_controlled_by(&*pod, node_op) && !failed.keeps(&pod) {
+        // A verify Pod may be finding out whether its node has fallen back.
+        let is_needed = label(&*pod, LABEL_NODE)
+            .and_then(|node| context.caches.nodes.get(&ObjectRef::new(node)))
+            .and_then(|node| verified::new_boot(node_op, &node, context.requests.now()))
+            == Some(NewBoot::Unknown)
+            && annotation(&*pod, ANNOTATION_BOOT_ID).is_some();
+        if is_controlled_by(&*pod, node_op) && !failed.keeps(&pod) && !is_needed {
             delete_pod(context, &pod).await?;
         }
     }

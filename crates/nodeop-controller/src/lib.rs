@@ -41,4 +41,6 @@ mod fault_injection;
 #[cfg(test)]
 mod isolation_tests;
 #[cfg(test)]
+mod sample_tests;
+#[cfg(test)]
 mod testing;

@@ -38,6 +38,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
+use kairos_host::version::KubernetesMinor;
 use kube::{Resource as _, ResourceExt as _};
 use operator_runtime::mesh;
 use operator_runtime::names::{cut_with_hash, short_hash};
@@ -58,6 +59,8 @@ const HOST_VOLUME: &str = "host-root";
 const REBOOT_SUFFIX: &str = "reboot";
 /// End of the name of a verify Pod.
 const VERIFY_SUFFIX: &str = "verify";
+/// Annotation on the verify Pod of a node that has rebooted: the ID of the boot that it verifies.
+pub(crate) const ANNOTATION_BOOT_ID: &str = "operator.kairos.io/boot-id";
 /// Annotation of Jobs that `kubectl create job --from` creates.
 const ANNOTATION_INSTANTIATE: &str = "cronjob.kubernetes.io/instantiate";
 
@@ -561,16 +564,10 @@ fn new_node_variables(node_op: &NodeOp, node: Option<&Node>) -> impl Iterator<It
 
 /// Returns the different minor versions among these versions of Kubernetes, the oldest first.
 fn minor_versions<'a>(versions: impl Iterator<Item = &'a str>) -> String {
-    let minor = |version: &str| -> Option<(u32, u32)> {
-        let mut numbers = version
-            .strip_prefix('v')?
-            .split(|end: char| !end.is_ascii_digit());
-        Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
-    };
-    let sorted: BTreeSet<(u32, u32)> = versions.filter_map(minor).collect();
+    let sorted: BTreeSet<_> = versions.filter_map(KubernetesMinor::parse).collect();
     sorted
         .iter()
-        .map(|(major, minor)| format!("{major}.{minor}"))
+        .map(KubernetesMinor::to_string)
         .collect::<Vec<_>>()
         .join(" ")
 }

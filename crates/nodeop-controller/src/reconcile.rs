@@ -9,6 +9,7 @@
 
 mod corrections;
 mod finished;
+mod late_fallbacks;
 mod nodes;
 mod store;
 
@@ -33,7 +34,9 @@ use crate::observe::admission::explain_error;
 use crate::observe::other_operations::OtherOperations;
 use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
 use crate::rollout::selection::{self, Selection, View};
-use crate::rollout::{after_last_node, audit, gates, new_nodes, preview, status, validate};
+use crate::rollout::{
+    after_last_node, audit, degradation, gates, new_nodes, preview, status, validate,
+};
 use crate::state::blocker::Blocker;
 use crate::state::observed::annotation;
 use crate::state::requeue::{Outcome, after_pass, requeue};
@@ -95,10 +98,18 @@ async fn advance(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
 
     let (reconcile, entries) = observe(context, node_op, &selector, &before, &mut rollout).await?;
     let mut acted = nodes::act(&reconcile, entries).await?;
-    let decision = decide(&reconcile, &selector, &acted.entries, rollout).await?;
+    let mut decision = decide(&reconcile, &selector, &acted.entries, rollout).await?;
     if lacks_finalizer && !decision.selection.start.is_empty() {
         return store::add_finalizer(context, node_op).await;
     }
+    // The count lists all Pods, so it waits for a pass that writes the status.
+    Box::pin(degradation::count(
+        &reconcile,
+        &view(&reconcile, &selector, &acted.entries),
+        &decision.selection,
+        &mut decision.rollout,
+    ))
+    .await?;
     nodes::apply_selection(&reconcile, &decision.selection, &mut acted.entries).await?;
     update_status(&reconcile, &before, acted, decision).await
 }
@@ -149,6 +160,7 @@ async fn observe<'a>(
         },
         pdbs: Mutex::default(),
         volumes: OnceCell::new(),
+        webhook_services: OnceCell::new(),
         pod_events: OnceCell::new(),
         missing_replicas: OnceCell::new(),
         context,

@@ -2,5 +2,6 @@
 //!
 //! This module may depend on every other module.
 
+mod change;
 pub(crate) mod deletion;
 pub(crate) mod sweep;

@@ -15,8 +15,13 @@ const EXAMPLE: &str = "object.status.phase == 'Ready'";
 /// Maximum number of operators, brackets and other signs in an expression.
 const MAX_PARTS: usize = 200;
 
-/// The functions of every expression.
-static FUNCTIONS: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
+/// The functions of every expression: the standard ones, and those for strings that Kubernetes has.
+static FUNCTIONS: LazyLock<Arc<Env>> = LazyLock::new(|| {
+    let mut functions = Env::stdlib();
+    // Fails only if a function is declared twice.
+    functions.add_extension(cel::extensions::strings).ok();
+    Arc::new(functions)
+});
 
 /// A parsed expression.
 pub(super) struct Expression {
@@ -200,6 +205,16 @@ mod tests {
             ("object.status.?error.orValue('') == ''", true),
             ("object.metadata.labels['tier'] in ['gold', 'silver']", true),
             ("object.metadata.name.startsWith('rook')", true),
+            ("object.metadata.name.matches('^r.+-ceph$')", true),
+            (
+                "object.status.ceph.health.lowerAscii().split('_')[1] == 'ok'",
+                true,
+            ),
+            (
+                "timestamp('2027-01-01T01:00:00Z') - timestamp('2027-01-01T00:00:00Z') \
+                 > duration('2h')",
+                false,
+            ),
         ] {
             assert_eq!(result(text, &cluster()), Ok(passes), "{text}");
         }
@@ -223,8 +238,8 @@ mod tests {
             ("object.status.ready", ["true or false", "=="]),
             ("object.status.ready > 'many'", ["(int, string)", "int()"]),
             (
-                "object.status.ceph.health.matches('OK')",
-                ["matches", "object"],
+                "object.status.ceph.health.resembles('OK')",
+                ["resembles", "object"],
             ),
         ] {
             let message = result(text, &cluster()).unwrap_err();
@@ -251,6 +266,8 @@ mod tests {
             "duration(string(V)) == 1",
             "V.size(V) == 1",
             "V.a == 1",
+            "'a'.matches('(' + string(V))",
+            "string(V).substring(99) == ''",
             "V + [V] == 1",
             "V.all(x, x)",
             "V",

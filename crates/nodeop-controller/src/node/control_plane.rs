@@ -131,12 +131,15 @@ pub(crate) async fn blocker(
         let Some(node) = claims::read_node(reconcile.context, other).await? else {
             continue;
         };
-        if let Some(claimant) = claimed_by(&node)
-            && goes_first(reconcile, &claimant, other, name).await?
-        {
+        let claimant = match claimed_by(&node) {
+            Some(claimant) => goes_first(reconcile, &claimant, other, name)
+                .await?
+                .then(|| claimant.display()),
+            None => claims::unreadable_claimant(&node),
+        };
+        if let Some(claimant) = claimant {
             let message = format!(
-                "Waiting for NodeOp {}, which disrupts control-plane node {other}.",
-                claimant.display()
+                "Waiting for NodeOp {claimant}, which disrupts control-plane node {other}."
             );
             return Ok(Some((WaitReason::ControlPlaneBusy, message)));
         }

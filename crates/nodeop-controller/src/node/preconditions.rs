@@ -212,8 +212,8 @@ fn check_node(
     if node.is_protected() {
         return Some(Unmet::Protected);
     }
-    if let Some(other) = claimed_by(node).filter(|other| *other != reconcile.owner) {
-        return Some(Unmet::OtherOperation(other.display()));
+    if let Some(other) = claims::other_claimant(node, &reconcile.owner) {
+        return Some(Unmet::OtherOperation(other));
     }
     node.readiness().err().map(Unmet::NodeNotReady)
 }

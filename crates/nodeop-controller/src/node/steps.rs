@@ -17,18 +17,19 @@ mod verify;
 use std::sync::Arc;
 
 use api_types::NodeExt as _;
-use api_types::nodeop::{NodeStatus, NodeStep, Recheck, ResolvedImage};
+use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, Recheck, ResolvedImage};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::{ApiError, Result};
 use parking_lot::Mutex;
 
 use crate::annotations::claims;
 use crate::cleanup::{self, FailedPods};
+use crate::drain::report_lost_volumes;
 use crate::node::control_plane;
 use crate::node::recheck;
 use crate::observe::admission::explain_error;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::entry::{StepOutcome, role};
+use crate::state::entry::{StepOutcome, UNKNOWN_STEP, role};
 use crate::state::observed;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::stall;
@@ -98,6 +99,12 @@ pub(crate) async fn reconcile_node(
         ));
     }
     let outcome = match &node {
+        Some(_) if entry.is_unreadable() => {
+            // Its timers and its step stay as they are, for the version that knows them.
+            entry.reason = Some(NodeReason::Unknown);
+            entry.message = Some(UNKNOWN_STEP.to_owned());
+            return Ok(NodeUpdate::Entry(Some(Box::new(entry))));
+        }
         Some(node) if is_down_while_none_may_start(reconcile, node, &entry) => {
             return Ok(NodeUpdate::Entry(None));
         }
@@ -152,6 +159,7 @@ async fn conclude(
         outcome => outcome,
     };
     if outcome.is_final() {
+        report_lost_volumes(reconcile.context, &mut entry).await?;
         outcome = finish_or_wait(reconcile, name, node, &mut entry, outcome).await?;
     } else if let Some(node) = node
         && let Err(error) = disruption::restore_cordon(reconcile, node, &entry).await
@@ -235,6 +243,7 @@ async fn run_step(
             let outcome = preflight::preflight(reconcile, node, entry, image).await?;
             Own(fallback::await_fallback(node, outcome))
         }
+        Some(NodeStep::Unknown) => Own(StepOutcome::InProgress),
         Some(NodeStep::Waiting) => Own(preflight::waiting(reconcile, node, entry)),
         Some(NodeStep::Draining) => disruption::draining(reconcile, node, entry).await?,
         Some(NodeStep::Starting) => Own(command::starting(reconcile, node, entry).await?),

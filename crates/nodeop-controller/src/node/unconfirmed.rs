@@ -1,13 +1,14 @@
-//! Confirms or undoes the change of a NodeOp with `fallbackAfterSeconds` before its node is
-//! released, if the node fails or the NodeOp is deleted.
+//! Confirms or undoes a change before its node is released, if the node fails or the NodeOp is
+//! deleted. The change is the image of an upgrade, or that of a NodeOp with `fallbackAfterSeconds`.
 //!
-//! The node's watchdog may reboot the node for as long as the change is unconfirmed, and only the
-//! claim keeps other nodes from rebooting at the same time. So one more Pod runs. It has only the
-//! node agent, because the user's images and Secrets may have been deleted with the NodeOp.
+//! An image that is written would boot some day while nothing watches the node. And the watchdog
+//! may reboot a node for as long as its change is unconfirmed, while only the claim keeps other
+//! nodes from rebooting at the same time. So one more Pod runs. Unless it verifies an image, it has
+//! only the node agent, because the user's images and Secrets may be gone with the NodeOp.
 
 use std::sync::Arc;
 
-use api_types::agent::CONFIGURATION_DIRECTORY;
+use api_types::agent::{CONFIGURATION_DIRECTORY, UpgradeCode};
 use api_types::names::{CONTAINER_NAME, LABEL_NODE};
 use api_types::nodeop::NodeOp;
 use api_types::{NodeExt as _, PodExt as _};
@@ -17,7 +18,8 @@ use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
 use operator_runtime::api::{Creation, Result};
 
-use crate::annotations::claims::{self, Owner, cordoned_by};
+use crate::annotations::claims::{Owner, cordoned_by};
+use crate::annotations::writer;
 use crate::cleanup;
 use crate::context::Context;
 use crate::objects::job_name;
@@ -36,12 +38,17 @@ pub(crate) enum Progress {
     Pending(String),
     /// The node has the files that were asked for. Contains the Pod's sentences about that.
     Resolved(String),
-    /// The node has fallen back, or needs attention.
+    /// The node has undone the change by itself, with a reboot.
+    FellBack(Explanation),
+    /// The node needs attention.
     Failed(Explanation),
 }
 
 /// Says what becomes of a change about which no Pod has reported.
-pub(crate) fn describe_unresolved() -> String {
+pub(crate) fn describe_unresolved(node_op: &NodeOp) -> String {
+    if node_op.purpose().boots_new_image() {
+        return "No Pod has verified or cancelled the new image.".to_owned();
+    }
     format!(
         "The node may have restored its configuration, or may still do so. The rejected files and \
          the log are then in {CONFIGURATION_DIRECTORY}."
@@ -69,7 +76,7 @@ pub(crate) async fn resolve(
     // The Pod may depend on an admission webhook that has no other node to run on.
     if cordoned_by(node).is_some()
         && !has_substitute(&context.nodes(), &name, Node::is_schedulable)
-        && let Err(error) = claims::uncordon(context, &name, &owner).await
+        && let Err(error) = writer::update(context, &name, |record| record.uncordon(&owner)).await
     {
         tracing::warn!(node = name, %error, "failed to uncordon the only node for its pods");
     }
@@ -96,16 +103,27 @@ pub(crate) async fn resolve(
         // Any other code is not the agent's.
         Some(exit) if exit.exit_code == 1 => {
             let result = result(exit);
-            return Ok(Progress::Failed(Explanation {
+            let has_fallen_back = result.code() == Some(UpgradeCode::FellBack);
+            let why = Explanation {
                 cause: result.text,
                 next_step: result.next_step,
-            }));
+            };
+            return Ok(if has_fallen_back {
+                Progress::FellBack(why)
+            } else {
+                Progress::Failed(why)
+            });
         }
         Some(_) | None => {}
     }
     let Some(failure) = failure(&pod) else {
         let is_running = container.is_some_and(|container| container.running.is_some());
-        let cause = if is_running { CONTAINER_WAITS } else { "" };
+        let is_guarded = node_op.spec.fallback_after_seconds.is_some();
+        let cause = if is_running && is_guarded {
+            CONTAINER_WAITS
+        } else {
+            ""
+        };
         return Ok(Progress::Pending(cause.to_owned()));
     };
     // A full node rejects each new Pod at once.

@@ -1,7 +1,7 @@
-//! The containers for `spec.fallbackAfterSeconds`. `steps/configuration.rs` in the node agent says
-//! what they do. Pure.
+//! The containers for `spec.fallbackAfterSeconds`, and the Pod that confirms or cancels a change.
+//! `steps/configuration.rs` and `steps/upgrade/cancel.rs` in the node agent say what they do. Pure.
 
-use api_types::agent::MARKER_DIRECTORY;
+use api_types::agent::{MARKER_DIRECTORY, UpgradeOptions};
 use api_types::names::{CONTAINER_NAME, ENV_HOST_DIR, ENV_NODE_NAME, WATCHDOG_CONTAINER};
 use api_types::nodeop::NodeOp;
 use k8s_openapi::api::core::v1::{
@@ -11,7 +11,7 @@ use kube::ResourceExt as _;
 
 use super::{
     BuildSettings, agent_container, host_mount, host_volume, pod, privileged, read_only,
-    root_with_host_files, variable,
+    root_with_host_files, variable, verify_pod,
 };
 
 /// End of the name of a [`resolving_pod`].
@@ -95,14 +95,21 @@ pub(crate) enum Resolution {
     Cancel,
 }
 
-/// Returns the Pod that confirms or cancels a change, or `None` if the NodeOp has no fallback. Both
-/// have the same name, so they never run together.
+/// Returns the Pod that confirms or cancels a change, or `None` if the NodeOp has neither a
+/// fallback nor a new image. Both Pods have the same name, so they never run together.
 pub(crate) fn resolving_pod(
     node_op: &NodeOp,
     node: &str,
     settings: &BuildSettings,
     resolution: Resolution,
 ) -> Option<Pod> {
+    if node_op.purpose().boots_new_image() {
+        let spec = match resolution {
+            Resolution::Confirm => verify_pod(node_op, node, settings).spec?,
+            Resolution::Cancel => cancel_image(node_op, settings),
+        };
+        return Some(pod(node_op, node, settings, RESOLVE_SUFFIX, None, spec));
+    }
     let container = Container {
         name: CONTAINER_NAME.to_owned(),
         ..marker_container(node_op, node, settings, resolution)?
@@ -114,6 +121,27 @@ pub(crate) fn resolving_pod(
         ..PodSpec::default()
     };
     Some(pod(node_op, node, settings, RESOLVE_SUFFIX, None, spec))
+}
+
+/// Returns the spec of the Pod that selects the running system for the next boot.
+fn cancel_image(node_op: &NodeOp, settings: &BuildSettings) -> PodSpec {
+    let spec = &node_op.spec;
+    let options = UpgradeOptions::from_command(&spec.command).unwrap_or_default();
+    let arguments = options.cancel_arguments();
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let container = Container {
+        name: CONTAINER_NAME.to_owned(),
+        env: Some(vec![variable(ENV_HOST_DIR, &spec.host_mount_path)]),
+        security_context: Some(privileged()),
+        volume_mounts: Some(vec![host_mount(spec)]),
+        ..agent_container(spec, settings, &arguments)
+    };
+    PodSpec {
+        containers: vec![container],
+        volumes: Some(vec![host_volume()]),
+        host_network: Some(true),
+        ..PodSpec::default()
+    }
 }
 
 /// Returns `true` if this Pod of an operation is a [`resolving_pod`].

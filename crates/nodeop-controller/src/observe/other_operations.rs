@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
 
-use crate::annotations::claims::{Owner, claimed_by};
+use crate::annotations::claims::{Owner, other_claimant};
 use crate::context::Context;
 use crate::objects::label_value;
 use crate::state::entry::has_preflight;
@@ -91,8 +91,8 @@ impl OtherOperations {
             others.busy_nodes.extend(running);
         }
         for (name, node) in nodes {
-            if let Some(other) = claimed_by(node).filter(|other| other != owner) {
-                others.busy_nodes.insert(name.clone(), other.display());
+            if let Some(other) = other_claimant(node, owner) {
+                others.busy_nodes.insert(name.clone(), other);
             }
         }
         others

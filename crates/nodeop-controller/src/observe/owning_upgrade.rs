@@ -60,8 +60,8 @@ pub(crate) async fn hold(context: &Context, node_op: &NodeOp) -> Result<Option<H
 }
 
 /// Returns the initial status of a NodeOp that replaces an earlier one, if completed nodes of the
-/// earlier NodeOp are still watched. The upgrade has recorded their entries in its own status
-/// before it created this NodeOp.
+/// earlier NodeOp are still watched, or workloads have stopped it. The upgrade has recorded both in
+/// its own status before it created this NodeOp.
 pub(crate) async fn inherited_status(
     context: &Context,
     node_op: &NodeOp,
@@ -69,6 +69,7 @@ pub(crate) async fn inherited_status(
     let status = node_op.status.clone().unwrap_or_default();
     let is_new = status.node_statuses.is_empty()
         && status.scope.is_none()
+        && status.rollout.is_none()
         && conditions::find(&status.conditions, types::COMPLETE).is_none();
     // The NodeOp for the recovery system has another name, and results of its own.
     if !is_new || upgrade_name(node_op) != node_op.metadata.name.as_deref() {
@@ -82,16 +83,14 @@ pub(crate) async fn inherited_status(
     node_statuses.retain(|_, entry| entry.is_inherited());
     let has_results = !node_statuses.is_empty();
     // Run the pre-rollout Job again, because the post-rollout Job may have undone its work.
-    let rollout = node_op
-        .spec
-        .rollout
-        .before_first_node
-        .is_some()
-        .then(|| RolloutStatus {
-            before_first_node: Some(PreRolloutJobState::Pending),
-            ..RolloutStatus::default()
-        });
-    Ok(has_results.then_some(NodeOpStatus {
+    let repeats_job = has_results && node_op.spec.rollout.before_first_node.is_some();
+    let rollout = RolloutStatus {
+        before_first_node: repeats_job.then_some(PreRolloutJobState::Pending),
+        workloads_down: earlier.rollout.unwrap_or_default().workloads_down,
+        ..RolloutStatus::default()
+    };
+    let rollout = Some(rollout).filter(|rollout| *rollout != RolloutStatus::default());
+    Ok((has_results || rollout.is_some()).then_some(NodeOpStatus {
         rollout,
         node_statuses,
         ..status

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::NodeExt as _;
 use api_types::conditions::Reason;
 use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, lists_node};
-use k8s_openapi::api::core::v1::{Node, PersistentVolume};
+use api_types::{NodeExt as _, PodExt as _};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
 use tokio::sync::{Mutex, OnceCell};
@@ -69,6 +69,9 @@ pub(crate) struct ReconcileContext<'a> {
     pub pdbs: Mutex<PdbCache>,
     /// All persistent volumes, once a drain has needed them.
     pub volumes: OnceCell<Vec<PersistentVolume>>,
+    /// The namespace and name of each admission webhook's Service, with whether the webhook fails
+    /// open, once a drain has needed them.
+    pub webhook_services: OnceCell<BTreeMap<(String, String), bool>>,
     /// The Events about Pods, read when the first Pod is late. An error is stored too, because
     /// otherwise each late Pod would repeat the request and wait for its timeout.
     pub pod_events: OnceCell<Result<PodEvents>>,
@@ -118,6 +121,11 @@ impl ReconcileContext<'_> {
             && !has_finished_before
             && node.is_ready()
             && claimed_by(node).is_none_or(|claimant| claimant == self.owner)
+    }
+
+    /// Returns the Node to which a Pod is bound.
+    pub(crate) fn host_of(&self, pod: &Pod) -> Option<&Node> {
+        self.nodes.get(pod.node_name()?).map(AsRef::as_ref)
     }
 
     /// Returns the status entries that all nodes had at the start of the pass.

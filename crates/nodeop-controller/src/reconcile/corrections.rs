@@ -7,6 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
 
 use super::finished::{with_new_nodes, with_view};
+use super::late_fallbacks;
 use super::store::{AfterPass, CONFLICT, write_status};
 use crate::annotations::claims::{self, Owner};
 use crate::context::Context;
@@ -23,12 +24,17 @@ pub(super) async fn correct(context: &Context, node_op: &NodeOp) -> Result<Optio
         return Ok(Some(CONFLICT));
     }
     let now = context.requests.now();
-    let corrected = if let Some(restored) = restored_from_backup(context, node_op, now) {
+    let corrected = if let Some(migrated) = node_op.status.as_ref().and_then(NodeOpStatus::migrated)
+    {
+        migrated
+    } else if let Some(restored) = restored_from_backup(context, node_op, now) {
         restored
     } else if let Some(adopted) = status::adopted(node_op, now) {
         adopted
     } else if let Some(followed) = follow_fallbacks(context, node_op).await? {
         followed
+    } else if let Some(failed) = Box::pin(late_fallbacks::follow(context, node_op)).await? {
+        failed
     } else if let Some(pruned) = prune_deleted_nodes(context, node_op).await {
         pruned
     } else if let Some(inherited) = owning_upgrade::inherited_status(context, node_op).await? {

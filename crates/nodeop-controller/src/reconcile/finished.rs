@@ -7,6 +7,7 @@ use api_types::rollout::RolloutStatus;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
+use super::late_fallbacks;
 use super::store::{AfterPass, CONFLICT};
 use crate::cleanup;
 use crate::context::Context;
@@ -52,7 +53,10 @@ pub(super) async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<Afte
     if let Some(delay) = post_rollout.recheck {
         return Ok(AfterPass::Done(Outcome::Waiting(delay)));
     }
-    if node_op.spec.rollout.include_new_nodes || fallbacks::are_pending(node_op) {
+    if node_op.spec.rollout.include_new_nodes
+        || fallbacks::are_pending(node_op)
+        || late_fallbacks::is_watching(context, node_op)
+    {
         context.pacing.pause(&uid, status.node_statuses.len());
         return Ok(AfterPass::Done(Outcome::Idle));
     }

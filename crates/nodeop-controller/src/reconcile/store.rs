@@ -63,7 +63,11 @@ async fn read(context: &Context, node_op: &impl kube::Resource) -> Result<AfterP
             AfterPass::Again(Box::new(node_op))
         }
         Some(Stored::Unreadable(unreadable)) => {
-            let reason = Reason::InvalidSpec.as_str();
+            let reason = if unreadable.is_in_status {
+                Reason::ReconcileFailed.as_str()
+            } else {
+                Reason::InvalidSpec.as_str()
+            };
             unreadable
                 .reject::<NodeOp>(requests, types::PROGRESSING, reason)
                 .await?;

@@ -12,12 +12,14 @@ mod fallbacks;
 mod fixtures;
 mod gates;
 mod limits;
+mod local_data;
 mod log;
 mod messages;
 mod new_nodes;
 mod no_surprises;
 mod node_marks;
 mod old_records;
+mod other_versions;
 mod previews;
 mod progress;
 mod reboots;
@@ -29,7 +31,9 @@ mod stalls;
 mod sweep;
 mod unknown_pdbs;
 mod untrusted;
+mod unverified;
 mod verification;
+mod webhooks;
 mod workloads;
 
 use api_types::conditions::types;
@@ -41,8 +45,7 @@ use api_types::names::{
 use operator_runtime::conditions;
 use serde_json::{Value, json};
 
-use api_types::nodeop::{NodePhase, NodeReason, NodeStatus, NodeStep, Phase};
-use kube::ResourceExt as _;
+use api_types::nodeop::{NodePhase, NodeReason, NodeStep, Phase};
 
 use self::apps::*;
 use self::fixtures::*;

@@ -17,6 +17,14 @@ use crate::state::text::sentences;
 
 /// Maximum size of a node's message, and of each of its warnings, in bytes.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 1000;
+/// The message of a node whose entry [is unreadable](NodeStatus::is_unreadable).
+pub(crate) const UNKNOWN_STEP: &str = "A newer version of the operator has left the node in a \
+    state that this version does not know. The node keeps its slot. Install that version again, or \
+    delete the operation.";
+
+/// The next step for a node that is away while its watchdog runs.
+const LEAVE_ON: &str =
+    "Leave the node on: unless it can join the cluster, it undoes the change by itself.";
 
 /// The result of reconciling one step of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,7 +122,11 @@ pub(crate) fn apply(
     let (reason, message) = match outcome {
         StepOutcome::InProgress => (None, sentences([activity(entry, purpose), &watchdog])),
         StepOutcome::Wait(reason, Explanation { cause, next_step }) => {
-            let next_step = next_step.as_deref().or(reason.next_step());
+            let is_away = reason == WaitReason::NodeNotReady && undoes_change(entry);
+            let next_step = next_step
+                .as_deref()
+                .or(is_away.then_some(LEAVE_ON))
+                .or(reason.next_step());
             if next_step.is_some() || !watchdog.is_empty() {
                 entry.internal.wait = Some(one_line(&sentences([&*cause]), MAX_MESSAGE_BYTES));
             }
@@ -178,13 +190,24 @@ fn finish(entry: &mut NodeStatus, phase: NodePhase) {
             reboot_not_after: None,
             replacements: None,
             workloads: None,
+            before_reboot: None,
             soak: None,
             watchdog: None,
             unconfirmed: None,
+            skips_command: false,
             ..std::mem::take(&mut entry.internal)
         },
         ..std::mem::take(entry)
     };
+}
+
+/// Returns `true` if the node has a watchdog that acts while the node is out of the cluster.
+fn undoes_change(entry: &NodeStatus) -> bool {
+    if entry.internal.watchdog.is_some() {
+        matches!(entry.step, Some(NodeStep::Rebooting | NodeStep::Verifying))
+    } else {
+        entry.internal.unconfirmed.is_some()
+    }
 }
 
 /// Says what a node waits for while its step is proceeding normally.
@@ -203,12 +226,17 @@ fn activity(entry: &NodeStatus, purpose: Purpose) -> &'static str {
     };
     match entry.step {
         None => "",
+        Some(NodeStep::Unknown) => UNKNOWN_STEP,
         Some(NodeStep::Preflight) => "Pulling images.",
         Some(NodeStep::Waiting) => "Waiting for earlier nodes.",
         Some(NodeStep::Draining) => "Checking whether the node may be disrupted.",
         Some(NodeStep::Starting) => starting,
         Some(NodeStep::Running) => running,
         Some(NodeStep::AwaitingReboot) => "Checking whether the node may reboot.",
+        Some(NodeStep::Rebooting) if undoes_change(entry) => {
+            "The node is rebooting, and has to be Ready with a new boot ID. Leave it on, even if \
+             that takes an hour: unless it can join the cluster, it undoes the change by itself."
+        }
         Some(NodeStep::Rebooting) => {
             "The node is rebooting, and has to be Ready with a new boot ID. A shutdown that hangs \
              is forced after five minutes."

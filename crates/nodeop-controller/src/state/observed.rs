@@ -36,7 +36,8 @@ const IMAGE_REASONS: [&str; 7] = [
 /// Reasons of terminated containers whose command did not exit by itself: the node rebooted while
 /// it ran, or the runtime failed to start it. Sources: the CRI plugin of containerd, and
 /// `pkg/kubelet/kubelet_pods.go` in Kubernetes.
-const INTERRUPTED_REASONS: [&str; 3] = ["Unknown", "ContainerStatusUnknown", "StartError"];
+const INTERRUPTED_REASONS: [&str; 3] = [REBOOT_REASONS[0], REBOOT_REASONS[1], "StartError"];
+const REBOOT_REASONS: [&str; 2] = ["Unknown", "ContainerStatusUnknown"];
 /// Prefix of the names of containers that only pull and check an image.
 pub(crate) const IMAGE_CONTAINER: &str = "image-";
 /// The `activeDeadlineSeconds` by which the controller ends a Job.
@@ -94,6 +95,18 @@ pub(crate) fn trim_node(node: &mut Node) {
     if let Some(managers) = &mut node.metadata.managed_fields {
         managers.retain(manages_cordon);
     }
+    let status = node.status.as_mut();
+    if let Some(resources) = status.and_then(|status| status.allocatable.as_mut()) {
+        *resources = std::mem::take(resources)
+            .into_iter()
+            .filter(|(name, _)| is_device(name))
+            .collect();
+    }
+}
+
+/// Returns `true` for an extended resource, which has a domain other than that of Kubernetes.
+pub(crate) fn is_device(resource: &str) -> bool {
+    resource.contains('/') && !resource.contains("kubernetes.io/")
 }
 
 /// Drops the parts of one of this controller's Pods that only a drain reads.
@@ -321,6 +334,10 @@ fn failed_injected_container(pod: &Pod) -> Option<(&str, &ContainerStateTerminat
 pub(crate) fn describe_failure(command: &str, pod: &Pod) -> Option<Explanation> {
     let failure = failure(pod)?;
     Some(match failed_container(pod) {
+        // The exit code is the runtime's, and the output is whatever was logged last.
+        Some(ended) if REBOOT_REASONS.contains(&ended.reason.as_deref().unwrap_or_default()) => {
+            format!("The {command} was interrupted, for example by a power cut").into()
+        }
         Some(ended) => {
             explanation(ended).unwrap_or_else(|| format!("The {command} {failure}").into())
         }

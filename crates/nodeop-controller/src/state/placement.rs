@@ -86,7 +86,7 @@ fn has_no_further_taints(node: &Node, origin: &Node) -> bool {
 
 /// Returns the taints that keep Pods off the node, excluding taints that go away by themselves. The
 /// caller has to check the node's state, such as its cordon.
-fn persistent_taints(node: &Node) -> impl Iterator<Item = &Taint> {
+pub(crate) fn persistent_taints(node: &Node) -> impl Iterator<Item = &Taint> {
     node.spec
         .iter()
         .flat_map(|spec| spec.taints.iter().flatten())

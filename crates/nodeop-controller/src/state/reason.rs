@@ -31,6 +31,7 @@ pub(crate) enum WaitReason {
     ReplicasMissing,
     AwaitingReplicas,
     WorkloadsNotReady,
+    NewTaintOrLostDevice,
     Retrying,
     Paused,
     NodeClaimed,
@@ -69,6 +70,7 @@ impl WaitReason {
             | Self::ReplicasMissing
             | Self::AwaitingReplicas
             | Self::WorkloadsNotReady
+            | Self::NewTaintOrLostDevice
             | Self::Retrying
             | Self::Paused
             | Self::NodeClaimed
@@ -107,6 +109,7 @@ impl From<WaitReason> for NodeReason {
             WaitReason::ReplicasMissing => Self::ReplicasMissing,
             WaitReason::AwaitingReplicas => Self::AwaitingReplicas,
             WaitReason::WorkloadsNotReady => Self::WorkloadsNotReady,
+            WaitReason::NewTaintOrLostDevice => Self::NewTaintOrLostDevice,
             WaitReason::Retrying => Self::Retrying,
             WaitReason::Paused => Self::Paused,
             WaitReason::NodeClaimed => Self::NodeClaimed,

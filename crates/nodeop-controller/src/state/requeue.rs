@@ -112,6 +112,7 @@ pub(crate) fn after_pass(
     let blocker_delay = blocker.map(|blocker| match blocker.reason {
         Reason::HealthCheck => health::INTERVAL,
         Reason::Pending => POLL,
+        Reason::AwaitingWorkloads => (waited_for_cluster(after, now) / 2).clamp(SOON, IN_PROGRESS),
         Reason::Paused => Duration::from_mins(1),
         Reason::WindowClosed | Reason::InvalidSpec => RESYNC,
         _ => IN_PROGRESS,
@@ -124,6 +125,15 @@ pub(crate) fn after_pass(
         .chain(until_opening)
         .fold(RESYNC, Duration::min);
     Some(Outcome::Waiting(delay))
+}
+
+fn waited_for_cluster(status: &NodeOpStatus, now: Timestamp) -> Duration {
+    let waited = || {
+        let wait = status.rollout.as_ref()?.baseline.as_ref()?.wait.as_ref()?;
+        let unsaved = now.duration_since(wait.updated.0).as_secs();
+        u64::try_from(wait.elapsed_seconds.saturating_add(unsaved)).ok()
+    };
+    Duration::from_secs(waited().unwrap_or_default())
 }
 
 fn node_delay(spec: &NodeOpSpec, entry: &NodeStatus, now: Timestamp) -> Duration {

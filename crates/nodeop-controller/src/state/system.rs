@@ -15,10 +15,12 @@ pub(crate) fn failed_system(node: &Node) -> String {
 
 /// Returns `true` if the node runs the system with which an upgrade has failed there.
 pub(crate) fn runs_failed_system(node: &Node) -> bool {
-    let Some((boot, versions)) =
-        annotation(node, ANNOTATION_FAILED_SYSTEM).and_then(|value| value.split_once('/'))
-    else {
+    let Some(value) = annotation(node, ANNOTATION_FAILED_SYSTEM) else {
         return false;
+    };
+    // Otherwise, the next upgrade would note a system that may have failed as one to return to.
+    let Some((boot, versions)) = value.split_once('/') else {
+        return true;
     };
     // In the boot that has failed, the node runs the failed system. In a later boot it does so if
     // it reports the same versions, unless it has booted its passive or recovery image: two images

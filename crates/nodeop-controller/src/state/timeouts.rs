@@ -76,7 +76,7 @@ pub(crate) const TERMINATION_SECONDS: i64 = 600;
 /// Maximum time in which a reboot Pod may act. It covers the five minutes before a forced reset.
 const MAX_REBOOT_POD_SECONDS: i64 = 600;
 /// A running timer is saved once per period. A crash of the controller loses at most this much.
-const CHECKPOINT_SECONDS: i64 = 60;
+pub(crate) const CHECKPOINT_SECONDS: i64 = 60;
 
 /// What bounds a wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,6 +121,8 @@ pub(crate) enum Timer {
     Replacements,
     /// Workloads are not back after the reboot.
     Workloads,
+    /// The node has a new taint, or lacks a device.
+    NodeChange,
     /// The node has to stay Ready.
     Soak,
     /// The node has failed, and undoes its change.
@@ -215,7 +217,9 @@ impl Timeouts<'_> {
                 | Step::Starting
                 | Step::AwaitingReboot => unless_zero(Timer::NodeReady, node_ready, fail),
                 Step::Running => unless_zero(Timer::NodeReady, node_ready, Expiry::EndJob),
-                Step::Rebooting | Step::Verifying | Step::Soaking => self.for_step(step),
+                Step::Rebooting | Step::Verifying | Step::Soaking | Step::Unknown => {
+                    self.for_step(step)
+                }
             },
             Reason::ImagePullFailed | Reason::PodNotStarting | Reason::PodRejected => {
                 let seconds = self.pod_start_seconds;
@@ -235,7 +239,11 @@ impl Timeouts<'_> {
                         Timeout::Deadline(Timer::PodStart, seconds, fail)
                     }
                     (
-                        Step::Starting | Step::Rebooting | Step::Verifying | Step::Soaking,
+                        Step::Starting
+                        | Step::Rebooting
+                        | Step::Verifying
+                        | Step::Soaking
+                        | Step::Unknown,
                         Position::Due | Position::Ahead,
                     ) => self.for_step(step),
                 }
@@ -243,7 +251,9 @@ impl Timeouts<'_> {
             Reason::RequestRejected => match (step, self.position) {
                 (Step::Preflight | Step::Waiting, Position::Ahead) => Timeout::Queued,
                 // The reboot Pod may act until its own deadline.
-                (Step::Rebooting, Position::Due | Position::Ahead) => self.for_step(step),
+                (Step::Rebooting | Step::Unknown, Position::Due | Position::Ahead) => {
+                    self.for_step(step)
+                }
                 (Step::Preflight | Step::Waiting, Position::Due)
                 | (
                     Step::Draining
@@ -281,6 +291,10 @@ impl Timeouts<'_> {
                 };
                 Timeout::Deadline(timer, seconds, Expiry::EvaluateWorkloads)
             }
+            Reason::NewTaintOrLostDevice => {
+                let seconds = self.spec.rollout.workload_timeout().into();
+                Timeout::Deadline(Timer::NodeChange, seconds, fail)
+            }
             Reason::PodStarting => Timeout::Deadline(Timer::Pull, PULL_SECONDS, Expiry::EndJob),
             Reason::SidecarRunning => {
                 Timeout::Deadline(Timer::Termination, SIDECAR_SECONDS, Expiry::EndJob)
@@ -304,7 +318,7 @@ impl Timeouts<'_> {
         if entry.internal.unconfirmed.is_none() {
             return Some(self.for_wait(step, reason));
         }
-        let restore = restore_seconds(self.spec);
+        let restore = self.undo_seconds();
         let timeout = match reason {
             Some(reason @ WaitReason::FallbackPending) if entry.pending_failure().is_some() => {
                 let expiry = Expiry::Fail(FailureReason::Unresolved(reason));
@@ -324,6 +338,16 @@ impl Timeouts<'_> {
         })
     }
 
+    /// Returns the time in which a failed node has to undo its change. For an image, a Pod only has
+    /// to start: if it does not, `pending-verification` guards the node after its release too.
+    fn undo_seconds(&self) -> i64 {
+        if self.purpose.boots_new_image() {
+            self.pod_start_seconds
+        } else {
+            restore_seconds(self.spec)
+        }
+    }
+
     /// Returns `true` if a wait has already lasted for as long as the node's watchdog can need to
     /// undo its change. While a node is Ready before its reboot, its watchdog counts no time.
     pub(crate) fn has_awaited_restore(
@@ -340,7 +364,7 @@ impl Timeouts<'_> {
         timers
             .iter()
             .chain([&Timer::Restore])
-            .any(|timer| self.elapsed(entry, *timer, now) >= restore_seconds(self.spec))
+            .any(|timer| self.elapsed(entry, *timer, now) >= self.undo_seconds())
     }
 
     /// Returns when a wait for this reason times out. `None` if it has no deadline.
@@ -376,17 +400,16 @@ impl Timeouts<'_> {
                 FailureReason::Unresolved(WaitReason::PodRejected),
             ),
             // The Job controller enforces spec.activeDeadlineSeconds, if it is set.
-            NodeStep::Running => Timeout::Requested,
+            NodeStep::Running | NodeStep::Unknown => Timeout::Requested,
             NodeStep::Rebooting => {
                 let seconds = spec.reboot_timeout_seconds.into();
                 deadline(Timer::Reboot, seconds, FailureReason::RebootTimedOut)
             }
-            NodeStep::Verifying => {
-                let check = spec.verify.as_ref();
-                let seconds = check.map(|check| check.active_deadline_seconds.into());
-                let seconds = seconds.unwrap_or(DEFAULT_CHECK_SECONDS);
-                deadline(Timer::Check, seconds, FailureReason::VerifyFailed)
-            }
+            NodeStep::Verifying => deadline(
+                Timer::Check,
+                verify_seconds(spec),
+                FailureReason::VerifyFailed,
+            ),
             NodeStep::Soaking if spec.node_ready_timeout_seconds == 0 => Timeout::Requested,
             NodeStep::Soaking => {
                 let seconds =
@@ -592,9 +615,22 @@ pub(crate) fn restore_seconds(spec: &NodeOpSpec) -> i64 {
     i64::from(spec.reboot_timeout_seconds) + 2 * fallback
 }
 
+/// Returns the timeout of the verification.
+pub(crate) fn verify_seconds(spec: &NodeOpSpec) -> i64 {
+    let check = spec.verify.as_ref();
+    check.map_or(DEFAULT_CHECK_SECONDS, |check| {
+        check.active_deadline_seconds.into()
+    })
+}
+
 /// Returns `spec.minReadySeconds`.
 pub(crate) fn min_ready(spec: &NodeOpSpec) -> SignedDuration {
     SignedDuration::from_secs(spec.rollout.min_ready_seconds.unwrap_or_default().into())
+}
+
+/// Returns `spec.workloadTimeoutSeconds`, or its default.
+pub(crate) fn workload_timeout(spec: &NodeOpSpec) -> SignedDuration {
+    SignedDuration::from_secs(spec.rollout.workload_timeout().into())
 }
 
 /// Resets the pull and check timers for a preflight that runs again. The timer for a node that is
@@ -642,7 +678,7 @@ fn first_step_of_loop(step: NodeStep) -> NodeStep {
         }
         NodeStep::AwaitingReboot | NodeStep::Rebooting => NodeStep::AwaitingReboot,
         NodeStep::Verifying | NodeStep::Soaking => NodeStep::Verifying,
-        NodeStep::Running => step,
+        NodeStep::Running | NodeStep::Unknown => step,
     }
 }
 
@@ -669,7 +705,7 @@ fn timed_out(timer: Timer, result: NodeReason) -> &'static str {
         (Timer::Check, NodeReason::PreflightFailed) => "The preflight did not finish within",
         (Timer::Check, _) => "No Pod succeeded on the node within",
         // The message of these waits already says what is missing.
-        (Timer::NodeReady | Timer::ControlPlane | Timer::Replicas, _)
+        (Timer::NodeReady | Timer::ControlPlane | Timer::Replicas | Timer::NodeChange, _)
         | (Timer::Reboot, NodeReason::ControlPlaneNodeLost) => "Timed out after",
         (Timer::Drain, _) => "The drain did not finish within",
         (Timer::JobCreation, _) => "The Job of the command was not created within",

@@ -5,12 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use api_types::PodExt as _;
 use api_types::names::{LABEL_NODE, LABEL_OPERATION};
-use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, NodeState, NodeStatus, NodeStep};
-use api_types::{NodeExt as _, PodExt as _};
+use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{DeleteParams, ListParams, PropagationPolicy};
 use kube::{Resource as _, ResourceExt as _};
@@ -21,20 +20,18 @@ use operator_runtime::stored::{self, Stored};
 use serde_json::{Value, json};
 
 use crate::annotations::claims::{self, Cordon, Owner, claimed_by};
-use crate::annotations::marks::{self, Service};
+use crate::annotations::writer;
 use crate::cleanup::{self, is_reboot_pod};
 use crate::context::{Context, WatchedNodeOp};
 use crate::node::control_plane;
-use crate::node::preconditions::has_rebooted;
-use crate::node::unconfirmed::{self, Progress, describe_unresolved, until};
 use crate::objects::job_name;
 use crate::objects::label_value;
-use crate::objects::watchdog::{Resolution, is_resolving_pod};
+use crate::objects::watchdog::is_resolving_pod;
 use crate::state::entry::role;
 use crate::state::observed::{job_result, label};
 use crate::state::requeue::Outcome;
-use crate::state::timeouts::restore_seconds;
-use crate::workloads::claim::{self, Ending};
+use crate::teardown::change::{Change, Left, Resolved, may_be_rebooting};
+use crate::workloads::inventory::{self, Ending};
 
 /// Time for which a deletion waits for a Pod after its grace period, for example on a node that is
 /// down. Together with the grace period of a reboot Pod, this is longer than that Pod's deadline.
@@ -42,12 +39,6 @@ const MAX_POD_WAIT: SignedDuration = SignedDuration::from_mins(5);
 /// How long a deletion keeps retrying failed requests to mark or release a node. After that, the
 /// periodic cleanup in `teardown::sweep` releases the node.
 const MAX_RELEASE_WAIT: SignedDuration = SignedDuration::from_mins(10);
-/// Time that Kubernetes needs to report a node as down. A node that is still Ready this long after
-/// the deadline of its reboot Pod is not rebooting.
-const MAX_REPORT_DELAY: SignedDuration = SignedDuration::from_secs(90);
-/// Time after a boot in which Pods may fail to start on a good image too, until its network plugin
-/// runs.
-const MAX_NORMAL_START: SignedDuration = SignedDuration::from_mins(2);
 
 /// Maps each node that cannot be released yet to a description of what it is waiting for.
 type Waits = BTreeMap<String, String>;
@@ -72,9 +63,17 @@ pub(crate) async fn delete(context: &Context, watched: &WatchedNodeOp) -> Result
 }
 
 async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<Outcome> {
-    let Some(stored) = stored::read_again::<NodeOp>(&context.requests, watched).await? else {
+    let Some(mut stored) = stored::read_again::<NodeOp>(&context.requests, watched).await? else {
         return Ok(Outcome::Finished);
     };
+    if let Stored::Readable(node_op) = &mut stored
+        && let Some(migrated) = node_op
+            .status
+            .as_ref()
+            .and_then(api_types::NodeOpStatus::migrated)
+    {
+        node_op.status = Some(migrated);
+    }
     let now = context.requests.now();
     let deleted = watched.metadata.deletion_timestamp.as_ref();
     let deleted = deleted.map_or(now, |time| time.0);
@@ -84,22 +83,28 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
     let mut changed = BTreeMap::new();
     if let Stored::Readable(node_op) = &stored {
         for (name, entry) in changed_nodes(context, node_op, &waits) {
-            // Annotate the node before releasing it, because a released node may be rebooted.
-            let cordon = match mark(context, node_op, name, entry, deleted).await {
+            let change = Change::new(context, node_op, name, entry, deleted);
+            match change.mark().await {
                 Err(error) if is_in_time => return Err(error),
-                marked => marked.unwrap_or(Cordon::RemoveOwn),
+                Ok(()) | Err(_) => changed.insert(name, (change, Left::Unverified)),
             };
-            changed.insert(name, cordon);
         }
         for (name, entry) in node_op
             .status
             .iter()
             .flat_map(|status| &status.node_statuses)
         {
-            if !waits.contains_key(name)
-                && let Some(what) = change_wait(context, node_op, name, entry, deleted).await?
-            {
-                waits.insert(name.clone(), what);
+            if waits.contains_key(name) {
+                continue;
+            }
+            let change = Change::new(context, node_op, name, entry, deleted);
+            match change.resolve(changed.contains_key(name)).await? {
+                Resolved::Waiting(what) => {
+                    waits.insert(name.clone(), what);
+                }
+                Resolved::Left(left) => {
+                    changed.entry(name).and_modify(|(_, known)| *known = left);
+                }
             }
         }
         waits.extend(control_plane_waits(context, node_op, deleted, now).await?);
@@ -128,94 +133,6 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
     } else {
         Outcome::Deleting
     })
-}
-
-/// Records on a changed node what the operation leaves there, and returns what becomes of its
-/// cordon.
-///
-/// A node on which no Pod starts counts as failed, although its verification has not timed out yet.
-/// Neither a rollback nor a fixed image could run there, so only its fallback can bring it back.
-async fn mark(
-    context: &Context,
-    node_op: &NodeOp,
-    name: &str,
-    entry: &NodeStatus,
-    deleted: Timestamp,
-) -> Result<Cordon> {
-    marks::set(context, node_op, name, entry).await?;
-    let is_lasting = |since: &Time| deleted.duration_since(since.0) >= MAX_NORMAL_START;
-    if !starts_no_pod(entry) || !entry.since.as_ref().is_some_and(is_lasting) {
-        return Ok(Cordon::RemoveOwn);
-    }
-    let failed = NodeStatus {
-        state: Some(NodeState::Unverified),
-        ..entry.clone()
-    };
-    let fallback = marks::set_fallback(context, node_op, name, &failed, Service::Limited).await?;
-    Ok(fallback.map_or(Cordon::RemoveOwn, |_| Cordon::Keep))
-}
-
-fn starts_no_pod(entry: &NodeStatus) -> bool {
-    entry.step == Some(NodeStep::Verifying) && entry.reason == Some(NodeReason::PodNotStarting)
-}
-
-/// Returns the wait for a node whose change is unconfirmed. After the reboot, a Pod confirms the
-/// change, or the node undoes it. Before the reboot, a Pod cancels it. Neither the command nor a
-/// reboot Pod may still run on the node.
-async fn change_wait(
-    context: &Context,
-    node_op: &NodeOp,
-    name: &str,
-    entry: &NodeStatus,
-    deleted: Timestamp,
-) -> Result<Option<String>> {
-    // The Job may exist before the status says so, unless the API server rejects it.
-    let may_have_job = entry.step.is_some_and(NodeStep::may_run_command)
-        && entry.reason != Some(NodeReason::PodRejected);
-    if node_op.spec.fallback_after_seconds.is_none()
-        || (entry.internal.unconfirmed.is_none() && !may_have_job)
-    {
-        return Ok(None);
-    }
-    let is_claimed = |node: &Node| claimed_by(node) == Some(Owner::from_node_op(node_op));
-    let Some(node) = claims::read_node(context, name).await?.filter(is_claimed) else {
-        return Ok(None);
-    };
-    let now = context.requests.now();
-    let timeout = SignedDuration::from_secs(restore_seconds(&node_op.spec));
-    let deadline = deleted.checked_add(timeout).unwrap_or(deleted);
-    let progress = if now >= deadline {
-        Progress::Failed(describe_unresolved().into())
-    } else if may_be_rebooting(&node, entry, now) {
-        Progress::Pending("The node may be rebooting.".to_owned())
-    } else {
-        unconfirmed::resolve(context, node_op, &node, resolution(&node, entry)).await?
-    };
-    let report: Report = match progress {
-        Progress::Pending(cause) => {
-            let what = format!("its change to be confirmed or undone, {}", until(deadline));
-            let what = format!("{what}. {cause}");
-            return Ok(Some(what.trim_end_matches([' ', '.']).to_owned()));
-        }
-        Progress::Resolved(text) => Report::normal("ChangeResolved", format!("{name}: {text}")),
-        Progress::Failed(why) => Report::warning("ChangeFailed", format!("{name}: {why}")),
-    };
-    let regarding = node_op.object_ref(&());
-    context.requests.publish(regarding, "Delete", report).await;
-    Ok(None)
-}
-
-/// Only a change whose command has succeeded, and with which the node has booted, may stay.
-fn resolution(node: &Node, entry: &NodeStatus) -> Resolution {
-    let has_booted = match entry.step {
-        Some(NodeStep::AwaitingReboot | NodeStep::Rebooting) => has_rebooted(node, entry),
-        step => step.is_some_and(NodeStep::has_finished_reboot),
-    };
-    if has_booted && entry.pending_failure().is_none() {
-        Resolution::Confirm
-    } else {
-        Resolution::Cancel
-    }
 }
 
 /// Deletes the operation's Jobs and Pods. Returns the nodes where a command or a reboot may still
@@ -341,21 +258,13 @@ fn reboot_deadline(node_op: &NodeOp, entry: &NodeStatus, deleted: Timestamp) -> 
     deleted.checked_add(timeout).unwrap_or(deleted)
 }
 
-fn may_be_rebooting(node: &Node, entry: &NodeStatus, now: Timestamp) -> bool {
-    let not_after = entry.internal.reboot_not_after.as_ref();
-    let would_be_down = not_after.is_none_or(|time| now.duration_since(time.0) >= MAX_REPORT_DELAY);
-    entry.step == Some(NodeStep::Rebooting)
-        && !has_rebooted(node, entry)
-        && (!node.is_ready() || !would_be_down)
-}
-
 /// Releases the claimed nodes that do not wait. One failure does not stop the others, and is
 /// returned.
 async fn release_nodes(
     context: &Context,
     owner: &Owner,
     waits: &Waits,
-    changed: &BTreeMap<&String, Cordon>,
+    changed: &BTreeMap<&String, (Change<'_>, Left)>,
 ) -> Result<Option<ApiError>> {
     // Use both sources: the cache may not show the last claim yet, and another client may have
     // removed the label.
@@ -374,13 +283,10 @@ async fn release_nodes(
     names.dedup();
     let mut failure = None;
     for name in names.iter().filter(|name| !waits.contains_key(*name)) {
-        // Keep the recorded workloads of a changed node. The deleted operation may have broken
-        // them, and the next operation has to wait for them.
-        let (cordon, ending) = match changed.get(name) {
-            Some(cordon) => (*cordon, Ending::Failed),
-            None => (Cordon::RemoveOwn, Ending::Other),
-        };
-        let release = claim::release(context, name, owner, cordon, ending);
+        let release = writer::update(context, name, |record| match changed.get(name) {
+            Some((change, left)) => change.release(record, *left),
+            None => inventory::release(record, owner, Cordon::RemoveOwn, Ending::Other),
+        });
         if let Err(error) = release.await {
             tracing::warn!(node = name, %error, "failed to release a node of a deleted nodeop");
             failure = Some(error);

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use api_types::conditions::has_finished;
 use api_types::names::ANNOTATION_CORDONED_BY;
-use api_types::next_boot::NextBoot;
 use api_types::nodeop::{NodeOp, NodePhase, NodeStatus};
 use api_types::nodeopupgrade::NodeOpUpgrade;
 use k8s_openapi::api::core::v1::Node;
@@ -21,13 +20,14 @@ use operator_runtime::stored::Stored;
 use operator_runtime::{stored, untrusted};
 use tokio::time::Instant;
 
-use crate::annotations::claims::{self, Cordon, Owner, claimed_by, cordoned_by};
-use crate::annotations::marks;
+use crate::annotations::claims::{Cordon, Owner, claimed_by, cordoned_by};
+use crate::annotations::node_record::NodeRecord;
 use crate::annotations::verification::{self, PendingVerification};
+use crate::annotations::writer;
 use crate::cleanup::has_finalizer;
 use crate::context::{Context, WatchedNodeOp};
 use crate::state::observed::annotation;
-use crate::workloads::claim::{self, Ending};
+use crate::workloads::inventory::{self, Ending};
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::shortfall;
 use crate::workloads::workload::ReadyCounts;
@@ -81,8 +81,7 @@ async fn sweep_nodes(context: &Weak<Context>) {
         let existing = node_ops.iter().filter_map(|known| known.uid()).collect();
         context.pacing.retain(&existing);
         context.metrics.operations.retain(&existing);
-        remove_outdated_marks(&context).await;
-        review_fallbacks(&context).await;
+        review_marks(&context).await;
         let found = leftovers(&context);
         found_since.retain(|known, _| found.contains(known));
         for (node, owner) in found {
@@ -100,27 +99,17 @@ async fn sweep_nodes(context: &Weak<Context>) {
     }
 }
 
-async fn remove_outdated_marks(context: &Context) {
-    for node in context.caches.nodes.state() {
-        if marks::is_outdated(&node)
-            && let Err(error) = marks::remove_outdated(context, &node).await
-        {
-            let node = node.name_any();
-            tracing::warn!(node, %error, "failed to remove the mark of a past boot; retrying");
-        }
-    }
-}
-
-/// Reviews each pending verification. Unlike other leftovers, it does not wait for [`MIN_AGE`]: the
+/// Reviews the marks of each node. Unlike other leftovers, they do not wait for [`MIN_AGE`]: the
 /// watchdog could meanwhile reboot a node that an administrator has uncordoned.
-async fn review_fallbacks(context: &Context) {
-    let now = context.requests.now();
+async fn review_marks(context: &Context) {
     for node in context.caches.nodes.state() {
-        if untrusted::unreadable_reason(&*node).is_none()
-            && let Err(error) = marks::review_fallback(context, &node, now).await
+        if let Err(error) = writer::update_from(context, &node, |record| {
+            record.review();
+        })
+        .await
         {
             let node = node.name_any();
-            tracing::warn!(node, %error, "failed to update the fallback of a node; retrying");
+            tracing::warn!(node, %error, "failed to update the marks of a node; retrying");
         }
     }
 }
@@ -165,13 +154,20 @@ async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
     let found = stored::read::<NodeOp>(&context.requests, &owner.namespace, &owner.name).await?;
     let cordon = match found {
         None if awaits_successor(context, owner).await? => Cordon::Keep,
-        None => end_verification(context, node, owner).await?,
+        None => {
+            let released = writer::update(context, node, |record| {
+                let cordon = end_verification(context, record, owner);
+                inventory::release(record, owner, cordon, Ending::Other)
+            });
+            return released.await.map(drop);
+        }
         Some(Stored::Readable(node_op)) if Owner::from_node_op(&node_op) == *owner => {
             let entries = node_op.status.as_ref().map(|status| &status.node_statuses);
             let entry = entries.and_then(|entries| entries.get(node));
             // `kubectl replace` drops the finalizer of a running operation.
             if has_finalizer(&node_op) || entry.is_some_and(NodeStatus::is_in_progress) {
-                return claims::forget_cordon(context, node, owner).await;
+                let updated = writer::update(context, node, |record| record.forget_cordon(owner));
+                return updated.await.map(drop);
             }
             let has_left_it = entry.is_some_and(|entry| entry.phase == NodePhase::Failed);
             if has_left_it {
@@ -183,34 +179,31 @@ async fn sweep(context: &Context, node: &str, owner: &Owner) -> Result<()> {
         // The NodeOp is unreadable, or a new NodeOp of the same name inherits the cordon.
         Some(_) => Cordon::Keep,
     };
-    claim::release(context, node, owner, cordon, Ending::Other).await?;
+    writer::update(context, node, |record| {
+        inventory::release(record, owner, cordon, Ending::Other)
+    })
+    .await?;
     let nodeop = owner.display();
     tracing::debug!(node, nodeop, ?cordon, "swept a node");
     Ok(())
 }
 
-/// Lets a node whose operation is gone keep its image, and returns what becomes of its cordon.
+/// Ends the verification of a node whose operation is gone, and returns what becomes of its cordon.
 ///
-/// A node that has failed with its image and has a time for its fallback keeps both the fallback
-/// and the cordon. Git deletes an upgrade whenever its user renames it, so a deletion does not say
-/// that the node is healthy.
-async fn end_verification(context: &Context, name: &str, owner: &Owner) -> Result<Cordon> {
-    let Some(node) = claims::read_node(context, name).await? else {
-        return Ok(Cordon::RemoveOwn);
-    };
-    let has_time = verification::fallback(&node).is_some_and(|fallback| fallback.time.is_some());
-    // The command that has left this mark has stopped the watchdog of the failed image.
-    let has_newer_image = NextBoot::from_node(&node).is_some();
-    if has_time && !has_newer_image {
-        return Ok(Cordon::Keep);
+/// A node that is going to fall back keeps both the fallback and the cordon. Git deletes an upgrade
+/// whenever its user renames it, so a deletion does not say that the node is healthy.
+fn end_verification(context: &Context, record: &mut NodeRecord<'_>, owner: &Owner) -> Cordon {
+    let node = record.node();
+    if verification::fallback(node).is_some() {
+        return Cordon::Keep;
     }
-    let is_of_owner = PendingVerification::from_node(&node)
+    let is_of_owner = PendingVerification::from_node(node)
         .and_then(|pending| Owner::parse(&pending.operation))
         .is_some_and(|operation| operation == *owner);
-    if is_of_owner && !may_get_image(context, &node) {
-        marks::keep_image(context, &node).await?;
+    if is_of_owner && !may_get_image(context, node) {
+        record.keep_image();
     }
-    Ok(Cordon::RemoveOwn)
+    Cordon::RemoveOwn
 }
 
 /// Returns `true` if an operation has claimed the node and is not being deleted. It may be another

@@ -43,6 +43,7 @@ async fn unmet_after(change: impl FnOnce(&World)) -> [Option<Unmet>; 2] {
         observed: ObservedTime::default(),
         pdbs: Mutex::default(),
         volumes: OnceCell::new(),
+        webhook_services: OnceCell::new(),
         pod_events: OnceCell::new(),
         missing_replicas: OnceCell::new(),
         now: world.now(),

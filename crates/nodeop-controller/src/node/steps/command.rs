@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use api_types::agent::{OTHER_BOOT, UpgradeOptions, WatchdogBlocker, code_of, watchdog_seconds};
-use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, VALUE_TRUE, WATCHDOG_CONTAINER};
-use api_types::nodeop::{
-    ExpectedWatchdog, NodeOp, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
-};
+use api_types::agent::OTHER_BOOT;
+use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, VALUE_TRUE};
+use api_types::nodeop::{NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus};
 use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -20,7 +18,8 @@ use super::disruption::{give_up_slot, replaced};
 use super::fallback::await_fallback;
 use super::pods;
 use super::verify::after_verification;
-use crate::annotations::{claims, marks};
+use crate::annotations::verification::expected_watchdog;
+use crate::annotations::{claims, writer};
 use crate::cleanup;
 use crate::node::preconditions::{self, Check, NodeAction};
 use crate::objects::{self, job_name};
@@ -203,7 +202,12 @@ async fn succeeded(
 ) -> Result<StepOutcome> {
     let node_op = reconcile.node_op;
     let spec = &node_op.spec;
-    marks::forget_fallback(reconcile.context, node_op, node).await?;
+    if node_op.purpose().boots_new_image() {
+        writer::update_from(reconcile.context, node, |record| {
+            record.forget_fallback(&reconcile.owner);
+        })
+        .await?;
+    }
     if let Some(pod) = pods.iter().find(|pod| has_succeeded(pod)) {
         record_report(entry, Some(pod));
     } else if entry.report.is_none() && node_op.purpose().boots_new_image() {
@@ -240,28 +244,6 @@ fn record_report(entry: &mut NodeStatus, pod: Option<&Pod>) {
     entry.report = pod.and_then(pods::report);
     let warning = pod.and_then(pods::warning);
     set_warning(entry, NodeReason::CommandWarning, warning.as_deref());
-}
-
-/// Returns the watchdog of a node whose command has succeeded with this report. A missing report is
-/// no proof that the node has none: the operator would then tell it to keep an image that fails.
-fn expected_watchdog(node_op: &NodeOp, report: Option<&str>) -> Option<ExpectedWatchdog> {
-    if let Some(seconds) = report.and_then(watchdog_seconds) {
-        return Some(ExpectedWatchdog {
-            seconds,
-            assumed: false,
-        });
-    }
-    if report.and_then(code_of::<WatchdogBlocker>).is_some() || !node_op.purpose().boots_new_image()
-    {
-        return None;
-    }
-    let verify_timeout = node_op.spec.verify.as_ref()?.active_deadline_seconds;
-    let seconds = UpgradeOptions::from_command(&node_op.spec.command)?
-        .watchdog_seconds(verify_timeout.try_into().ok()?)?;
-    Some(ExpectedWatchdog {
-        seconds: seconds.try_into().ok()?,
-        assumed: true,
-    })
 }
 
 /// Explains why a Job has failed. Its newest Pod has the last output of the command.
@@ -417,7 +399,7 @@ async fn unfinished(
         Progress::Starting(_) => match pods::not_started(reconcile, node, pod).await? {
             StepOutcome::InProgress
                 if pods::age(reconcile, &**pod) >= MIN_AGE
-                    && state(pod, WATCHDOG_CONTAINER).is_some_and(|arm| arm.running.is_some()) =>
+                    && pods::runs_watchdog_container(pod) =>
             {
                 let message = "Arming the watchdog. That of a recent upgrade has to end first, \
                     which can take ten minutes.";

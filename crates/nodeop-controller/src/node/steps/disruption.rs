@@ -8,13 +8,12 @@ use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, RebootStatus};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
-use operator_runtime::api::Result;
+use operator_runtime::api::{Result, unless_changed};
 
 use super::pods::node_not_ready;
-use crate::annotations::claims::{
-    self, Cordon, RecordChange, Scheduling, Verification, claimed_by,
-};
-use crate::annotations::marks;
+use crate::annotations::claims::{self, Cordon, Scheduling, claimed_by};
+use crate::annotations::marks::Attempt;
+use crate::annotations::writer;
 use crate::drain::{self, Drain, DrainPlan, Waves};
 use crate::health::Health;
 use crate::node::control_plane;
@@ -28,10 +27,10 @@ use crate::state::explanation::Explanation;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::{stall, timeouts};
 use crate::workloads::before_command::DrainState;
-use crate::workloads::claim::{self, Ending};
 use crate::workloads::fail_nodes::{Afterward, StepVerdict};
+use crate::workloads::inventory::{self, Ending};
 use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::{healed_nodes, pdb_lock, replacements, shortfall};
+use crate::workloads::{healed_nodes, pdb_lock, replacements, shortfall, taints_and_devices};
 
 /// Maximum number of precondition checks in one call. A claim is followed by another check, and may
 /// hit a conflict.
@@ -100,6 +99,14 @@ pub(super) async fn draining(
         }
         replacements::Outcome::Proceed if must_yield => {
             start_over(reconcile, &name, entry, reconcile.stalled_for.clone()).await?
+        }
+        replacements::Outcome::Proceed
+            if entry.internal.skips_command
+                && otherwise == StepOutcome::Next(NodeStep::Starting) =>
+        {
+            entry.internal.boot_id = claims::read_boot_id(reconcile.context, &name).await?;
+            entry.reboot_status = Some(RebootStatus::Pending);
+            StepOutcome::Next(NodeStep::AwaitingReboot)
         }
         replacements::Outcome::Proceed => otherwise,
     };
@@ -174,9 +181,10 @@ pub(super) async fn satisfy_preconditions(
         let unmet = match preconditions::check(reconcile, name, entry, action).await? {
             Check::Passed { node, kept_pods } => {
                 entry.internal.claim_time.get_or_insert(Time(reconcile.now));
-                if set_warning(entry, NodeReason::PodsKept, kept_pods.message().as_deref()) {
-                    kept_pods.log();
+                if action == NodeAction::Reboot {
+                    taints_and_devices::note(reconcile, &node, entry);
                 }
+                kept_pods.record(entry);
                 return Ok(Preparation::Done(node));
             }
             Check::Failed(unmet) => unmet,
@@ -189,9 +197,14 @@ pub(super) async fn satisfy_preconditions(
         // meantime starts the new system. So mark the node now.
         if action == NodeAction::Reboot
             && is_requested
+            && reconcile.node_op.purpose().boots_new_image()
             && reconcile.nodes.get(name).is_some_and(is_unmarked)
         {
-            marks::set(reconcile.context, reconcile.node_op, name, entry).await?;
+            let attempt = Attempt::new(reconcile.node_op, &reconcile.context.settings, entry);
+            writer::update(reconcile.context, name, |record| {
+                record.mark_unverified(attempt);
+            })
+            .await?;
         }
         let outcome = match unmet {
             Unmet::NotClaimed(node) => claim(reconcile, &node, entry, action).await?,
@@ -287,38 +300,36 @@ async fn claim(
         let reason = FailureReason::Unresolved(WaitReason::FallbackPending);
         return Ok(Some(StepOutcome::Failed(reason, why)));
     }
-    write_claim(reconcile, node, entry, RecordChange::Keep)
+    write_claim(reconcile, node, entry, None)
         .await
         .map(|()| None)
 }
 
+/// Claims the node and stores its workloads, unless it has changed since its checks.
 async fn write_claim(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
-    record: RecordChange,
+    workloads: Option<&RecordedWorkloads>,
 ) -> Result<()> {
     let scheduling = if reconcile.node_op.spec.cordons() {
         Scheduling::Cordon
     } else {
         Scheduling::Unchanged
     };
-    let verification = if reconcile.node_op.purpose().boots_new_image() {
-        Verification::Announce
-    } else {
-        Verification::Unchanged
-    };
-    let owner = &reconcile.owner;
-    if claims::claim(
-        reconcile.context,
-        node,
-        owner,
-        scheduling,
-        record,
-        verification,
-    )
-    .await?
-    {
+    let is_claimed = writer::update_from(reconcile.context, node, |record| {
+        if !record.claim_as_checked(node, &reconcile.owner, scheduling) {
+            return false;
+        }
+        if reconcile.node_op.purpose().boots_new_image() {
+            record.announce_verification(&reconcile.owner);
+        }
+        if let Some(workloads) = workloads {
+            inventory::store(record, workloads);
+        }
+        true
+    });
+    if unless_changed(is_claimed.await)?.flatten() == Some(true) {
         entry.internal.claim_time.get_or_insert(Time(reconcile.now));
         let others = other_nodes_not_ready(&reconcile.nodes, Some(&node.name_any()));
         set_warning(entry, NodeReason::OtherNodesNotReady, others.as_deref());
@@ -381,7 +392,7 @@ async fn claim_first(
     if let Some(why) = admission::dry_run(reconcile, &name).await? {
         return Ok(Some(StepOutcome::wait(WaitReason::PodRejected, why)));
     }
-    let record = claim::record(reconcile, node, record).await?;
+    let record = inventory::record(reconcile, node, record).await?;
     let _pdb_guard = if record.pdbs.is_empty() {
         None
     } else {
@@ -398,7 +409,7 @@ async fn claim_first(
             .await
             .map(Some);
     }
-    write_claim(reconcile, node, entry, claim::replace_with(&record)).await?;
+    write_claim(reconcile, node, entry, Some(&record)).await?;
     Ok(None)
 }
 
@@ -459,14 +470,14 @@ pub(super) async fn give_up_slot(
     step: NodeStep,
 ) -> Result<StepOutcome> {
     if reconcile.node_op.spec.disrupts() {
-        let cordon = Cordon::RemoveOwn;
-        claim::release(
-            reconcile.context,
-            name,
-            &reconcile.owner,
-            cordon,
-            Ending::Interrupted,
-        )
+        writer::update(reconcile.context, name, |record| {
+            inventory::release(
+                record,
+                &reconcile.owner,
+                Cordon::RemoveOwn,
+                Ending::Interrupted,
+            )
+        })
         .await?;
     }
     entry.internal.claim_time = None;
@@ -486,20 +497,13 @@ pub(super) async fn restore_cordon(
     if !needs_cordon || !reconcile.node_op.spec.cordons() || cached.is_cordoned() {
         return Ok(());
     }
-    if let Some(node) = claims::read_node(reconcile.context, &cached.name_any()).await?
-        && claimed_by(&node).as_ref() == Some(&reconcile.owner)
-        && !node.is_cordoned()
-    {
-        claims::claim(
-            reconcile.context,
-            &node,
-            &reconcile.owner,
-            Scheduling::Cordon,
-            RecordChange::Keep,
-            Verification::Unchanged,
-        )
-        .await?;
-    }
+    writer::update(reconcile.context, &cached.name_any(), |record| {
+        let node = record.node();
+        if claimed_by(node).as_ref() == Some(&reconcile.owner) && !node.is_cordoned() {
+            record.claim(&reconcile.owner, Scheduling::Cordon);
+        }
+    })
+    .await?;
     Ok(())
 }
 

@@ -53,7 +53,7 @@ pub(super) async fn skip_if_uncordoned(
     let had_cordon = owning_upgrade::read(reconcile.context, reconcile.node_op)
         .await?
         .and_then(|upgrade| upgrade.status?.node_statuses.remove(&name))
-        .is_some_and(|failed| failed.cordon.is_some());
+        .is_some_and(|entry| !entry.has_succeeded() && entry.cordon.is_some());
     if !had_cordon {
         return Ok(None);
     }

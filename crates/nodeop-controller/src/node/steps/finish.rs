@@ -3,19 +3,18 @@
 use std::collections::BTreeMap;
 
 use api_types::NodeExt as _;
-use api_types::Purpose;
 use api_types::nodeop::{
     CordonOwner, NodeOpSpec, NodePhase, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
-    advice,
 };
+use api_types::{Purpose, advice};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::text::one_line;
 
 use crate::annotations::claims::Cordon;
-use crate::annotations::marks::{self, Service};
-use crate::annotations::verification;
+use crate::annotations::marks::{Attempt, Service};
+use crate::annotations::writer;
 use crate::cleanup;
 use crate::node::recheck;
 use crate::observe::capacity::takes_pods;
@@ -25,8 +24,7 @@ use crate::state::explanation::Explanation;
 use crate::state::placement::has_substitute;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::sentences;
-use crate::state::unreadable::explain_unreadable;
-use crate::workloads::claim::{self, Ending};
+use crate::workloads::inventory::{self, Ending};
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::shortfall;
 
@@ -52,6 +50,7 @@ pub(super) async fn finish(
     outcome: StepOutcome,
 ) -> Result<StepOutcome> {
     let spec = &reconcile.node_op.spec;
+    let mut service = Service::Limited;
     let cordon = if let StepOutcome::Failed(reason, _) = &outcome {
         // A reboot Pod must not outlive the result of its node.
         cleanup::delete_node_pods(
@@ -67,13 +66,16 @@ pub(super) async fn finish(
             _ => entry.state.unwrap_or_else(|| state_after(entry.step, node)),
         };
         // A reboot would not apply a change that is undone.
+        let is_guarded = spec.fallback_after_seconds.is_some();
         let state = match state {
-            NodeState::NotRebooted if entry.internal.unconfirmed.is_some() => NodeState::Changed,
+            NodeState::NotRebooted if is_guarded && entry.internal.unconfirmed.is_some() => {
+                NodeState::Changed
+            }
             state => state,
         };
         entry.state = Some(state);
         entry.reboot_status = reboot_after_failure(spec, entry);
-        if !entry.step.is_some_and(NodeStep::has_started_reboot) {
+        if entry.reboot_status == Some(RebootStatus::Cancelled) || !spec.reboot_on_success {
             set_warning(entry, NodeReason::PodsKept, None);
         }
         let capacity = capacity(reconcile, name, state);
@@ -91,42 +93,47 @@ pub(super) async fn finish(
             Cordon::TakeOver if may_be_uncordoned => Cordon::Restore,
             cordon => cordon,
         };
-        let service = match (cordon, capacity) {
-            (Cordon::RemoveAny, Capacity::Elsewhere) => Service::Resumed,
-            _ => Service::Limited,
-        };
-        let fallback =
-            marks::set_fallback(reconcile.context, reconcile.node_op, name, entry, service).await?;
-        entry.fallback = fallback.map(|fallback| fallback.to_status());
+        if cordon == Cordon::RemoveAny && capacity == Capacity::Elsewhere {
+            service = Service::Resumed;
+        }
         cordon
     } else if matches!(outcome, StepOutcome::Completed(_)) {
         Cordon::RemoveAny
     } else {
         Cordon::RemoveOwn
     };
-    if let Some(node) = node {
-        update_marks(reconcile, node, entry, &outcome).await?;
-        if matches!(outcome, StepOutcome::Completed(_)) && !spec.reboot_on_success {
-            warn_of_missing_pods(reconcile, node, entry).await;
-        }
+    if let Some(node) = node
+        && matches!(outcome, StepOutcome::Completed(_))
+        && !spec.reboot_on_success
+    {
+        warn_of_missing_pods(reconcile, node, entry).await;
     }
     let was_cordoned = spec.cordons() && entry.internal.claim_time.is_some() && node.is_some();
     // A node that has never had a slot has no claim. It needs a release only if it has the cordon
     // of an earlier operation.
     if spec.disrupts() && (entry.is_in_progress() || node.is_some_and(Node::is_cordoned)) {
         let ending = ending(spec, entry, &outcome);
-        let release = claim::release(reconcile.context, name, &reconcile.owner, cordon, ending);
-        entry.cordon = match release.await {
-            // `teardown::sweep` removes the claim once the Node is readable and the operation has
-            // finished.
-            Err(error)
-                if explain_unreadable(&error).is_some()
-                    && matches!(outcome, StepOutcome::Failed(..)) =>
-            {
-                was_cordoned.then_some(CordonOwner::Operation)
+        let attempt = Attempt::new(reconcile.node_op, &reconcile.context.settings, entry);
+        let left = writer::update(reconcile.context, name, |record| {
+            let mut fallback = None;
+            match outcome {
+                StepOutcome::Failed(..) => {
+                    fallback = record.fail(attempt, service);
+                    // `teardown::sweep` removes the claim once the Node is readable and the
+                    // operation has finished.
+                    if !record.is_readable() {
+                        return (fallback, was_cordoned.then_some(CordonOwner::Operation));
+                    }
+                }
+                StepOutcome::Completed(_) => record.succeed(attempt),
+                _ => {}
             }
-            remaining => remaining?,
-        };
+            let cordon = inventory::release(record, &reconcile.owner, cordon, ending);
+            (fallback, cordon)
+        });
+        let (fallback, cordon) = left.await?.unwrap_or_default();
+        entry.fallback = fallback.map(|fallback| fallback.to_status());
+        entry.cordon = cordon;
     }
 
     if matches!(outcome, StepOutcome::Completed(_)) {
@@ -186,14 +193,10 @@ pub(crate) async fn uncordon_last_nodes(
         .filter(|name| !has_substitute(&reconcile.nodes, name, is_available))
         .collect();
     for (name, entry) in entries.iter_mut().filter(|(name, _)| needed.contains(name)) {
-        entry.cordon = claim::release(
-            reconcile.context,
-            name,
-            &reconcile.owner,
-            Cordon::RemoveOwn,
-            Ending::Other,
-        )
-        .await?;
+        let remaining = writer::update(reconcile.context, name, |record| {
+            inventory::release(record, &reconcile.owner, Cordon::RemoveOwn, Ending::Other)
+        });
+        entry.cordon = remaining.await?.flatten();
         if entry.cordon.is_none() {
             let message = "The node was uncordoned after its failure, because no other node is \
                            left for its Pods.";
@@ -241,9 +244,11 @@ fn describe(
         let next_step = fallback
             .and_then(|_| entry.describe_fallback(name))
             .or(next_step);
-        let afterward = node
-            .filter(|_| entry.state == Some(NodeState::Down))
-            .and_then(|node| advice::for_down_node(purpose, node, entry));
+        let afterward = match (entry.state, node) {
+            (Some(NodeState::Down), Some(node)) => advice::for_down_node(purpose, node, entry),
+            _ if fallback.is_none() => entry.describe_fallback(name),
+            _ => None,
+        };
         let rest = [facts, next_step, afterward];
         let rest = sentences(rest.iter().flatten().map(String::as_str));
         if rest.is_empty() {
@@ -310,34 +315,6 @@ async fn warn_of_missing_pods(
     }
 }
 
-/// Records on the Node whether an upgrade leaves it unverified.
-async fn update_marks(
-    reconcile: &ReconcileContext<'_>,
-    node: &Node,
-    entry: &NodeStatus,
-    outcome: &StepOutcome,
-) -> Result<()> {
-    match outcome {
-        StepOutcome::Failed(..) if entry.state.is_some_and(NodeState::is_changed) => {
-            marks::set(
-                reconcile.context,
-                reconcile.node_op,
-                &node.name_any(),
-                entry,
-            )
-            .await
-        }
-        StepOutcome::Completed(_) => {
-            // An operation that only cordons has no verification, but it removes the cordon.
-            if reconcile.node_op.spec.disrupts() && verification::fallback(node).is_some() {
-                marks::keep_image(reconcile.context, node).await?;
-            }
-            marks::clear(reconcile.context, reconcile.node_op, node, entry).await
-        }
-        _ => Ok(()),
-    }
-}
-
 fn ending(spec: &NodeOpSpec, entry: &NodeStatus, outcome: &StepOutcome) -> Ending {
     let is_changed = entry.state.is_some_and(NodeState::is_changed);
     match outcome {
@@ -360,7 +337,7 @@ fn state_after(step: Option<NodeStep>, node: Option<&Node>) -> NodeState {
     match step {
         None | Some(NodeStep::Preflight | NodeStep::Waiting) => NodeState::NotStarted,
         Some(NodeStep::Draining | NodeStep::Starting) => NodeState::Unchanged,
-        Some(NodeStep::Running | NodeStep::Soaking) => NodeState::Changed,
+        Some(NodeStep::Running | NodeStep::Soaking | NodeStep::Unknown) => NodeState::Changed,
         Some(NodeStep::AwaitingReboot) => NodeState::NotRebooted,
         Some(NodeStep::Rebooting) if is_ready => NodeState::NotRebooted,
         Some(NodeStep::Rebooting) => NodeState::Down,
@@ -413,7 +390,8 @@ fn cordon_after_failure(
 
 /// Returns the reboot status of a failed node.
 fn reboot_after_failure(spec: &NodeOpSpec, entry: &NodeStatus) -> Option<RebootStatus> {
-    if spec.reboot_on_success && !entry.step.is_some_and(NodeStep::has_started_reboot) {
+    let has_started = entry.step.is_some_and(NodeStep::has_started_reboot);
+    if spec.reboot_on_success && (!has_started || entry.internal.is_undone) {
         return Some(RebootStatus::Cancelled);
     }
     entry.reboot_status

@@ -187,6 +187,11 @@ fn unwrapped(message: &str) -> String {
     parts.join("\"")
 }
 
+/// Returns `true` while the init container for `spec.fallbackAfterSeconds` runs.
+pub(super) fn runs_watchdog_container(pod: &Pod) -> bool {
+    state(pod, WATCHDOG_CONTAINER).is_some_and(|container| container.running.is_some())
+}
+
 /// Returns the warning in the termination message of the Pod's command.
 pub(super) fn warning(pod: &Pod) -> Option<String> {
     result(state(pod, CONTAINER_NAME)?.terminated.as_ref()?).warning

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use super::pods::{self, Created};
-use crate::annotations::marks;
+use crate::annotations::commands::{self, Remainder};
+use crate::annotations::{claims, marks};
 use crate::cleanup;
 use crate::node::control_plane::unconfirmed_role;
 use crate::objects::{agent_image, image_name, image_request, preflight_pod};
@@ -206,12 +207,32 @@ fn wait_for_control_plane() -> StepOutcome {
     StepOutcome::wait(WaitReason::ControlPlaneBusy, message)
 }
 
+/// Returns what an earlier operation has left to do on a node that the preflight skips. Reads the
+/// Node from the API server, because the cache may not show the marks of a failure yet.
+async fn remainder(
+    reconcile: &ReconcileContext<'_>,
+    cached: &Node,
+    entry: &NodeStatus,
+) -> Result<Option<Remainder>> {
+    let node_op = reconcile.node_op;
+    let is_up_to_date = entry.is_up_to_date() && node_op.spec.disrupts();
+    if !is_up_to_date && !commands::leaves_marks(node_op) {
+        return Ok(None);
+    }
+    let live = claims::read_node(reconcile.context, &cached.name_any()).await?;
+    Ok(live.and_then(|live| {
+        let has_failed = is_up_to_date && marks::needs_verification(node_op, &live);
+        commands::remainder(node_op, &live).or(has_failed.then_some(Remainder::Verification))
+    }))
+}
+
 async fn follow_pod(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
     pod: &Pod,
 ) -> Result<StepOutcome> {
+    entry.internal.skips_command = false;
     Ok(match progress(pod) {
         Progress::Succeeded(output)
             if output.is_empty() || reconcile.node_op.spec.preflight.is_none() =>
@@ -220,19 +241,20 @@ async fn follow_pod(
         }
         Progress::Succeeded(output) => {
             entry.report = pods::report(pod);
-            let name = node.name_any();
-            if entry.is_up_to_date()
-                && marks::needs_verification(reconcile.context, reconcile.node_op, &name).await?
-            {
-                entry.internal.recheck = Some(Recheck::AfterFailure);
-                StepOutcome::Next(NodeStep::Verifying)
-            } else {
-                set_warning(
-                    entry,
-                    NodeReason::CommandWarning,
-                    pods::warning(pod).as_deref(),
-                );
-                StepOutcome::Skipped(output)
+            match remainder(reconcile, node, entry).await? {
+                Some(Remainder::Verification) => {
+                    entry.internal.recheck = Some(Recheck::AfterFailure);
+                    StepOutcome::Next(NodeStep::Verifying)
+                }
+                Some(Remainder::Reboot) => {
+                    entry.internal.skips_command = true;
+                    StepOutcome::Next(NodeStep::Waiting)
+                }
+                None => {
+                    let warning = pods::warning(pod);
+                    set_warning(entry, NodeReason::CommandWarning, warning.as_deref());
+                    StepOutcome::Skipped(output)
+                }
             }
         }
         Progress::Failed(_) if is_ahead_of_control_plane(reconcile, node, pod) => {
@@ -263,6 +285,13 @@ async fn follow_pod(
             if pull(pod) == Pull::Pending && pods::age(reconcile, pod) < MIN_AGE =>
         {
             recorded_pull_error(entry).unwrap_or(StepOutcome::InProgress)
+        }
+        Progress::Starting(_)
+            if pods::runs_watchdog_container(pod) && pods::age(reconcile, pod) >= MIN_AGE =>
+        {
+            let message = "Waiting until the watchdog of a recent upgrade or NodeOp has ended, \
+                which can take ten minutes.";
+            StepOutcome::wait(WaitReason::PodStarting, message)
         }
         Progress::Starting(_) => pods::not_started(reconcile, node, pod).await?,
     })

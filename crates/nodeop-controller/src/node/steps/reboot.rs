@@ -174,8 +174,7 @@ async fn create_reboot_pod(
         Check::Failed(_) => return prepare_again,
     };
     // The status has to name these Pods before they restart.
-    if set_warning(entry, NodeReason::PodsKept, kept_pods.message().as_deref()) {
-        kept_pods.log();
+    if kept_pods.record(entry) {
         return prepare_again;
     }
     let (Some(boot), Some(limit)) = (&entry.internal.boot_id, limit(reconcile, entry)) else {

@@ -11,11 +11,11 @@ use operator_runtime::api::Result;
 use super::pods::{self, Created};
 use super::reboot::record_reports;
 use crate::annotations::claims::{self, cordoned_by};
-use crate::annotations::marks;
+use crate::annotations::writer;
 use crate::cleanup;
 use crate::node::recheck::has_left_verified_boot;
 use crate::node::unconfirmed::{CONTAINER_WAITS, until};
-use crate::objects::{reboot_pod_name, verify_pod, verify_pod_name};
+use crate::objects::{ANNOTATION_BOOT_ID, reboot_pod_name, verify_pod, verify_pod_name};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, set_warning, warning};
@@ -28,10 +28,7 @@ use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::stall::is_stalled;
 use crate::state::timeouts::restart_verification;
 use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::soak;
-
-/// Annotation on the verify Pod of a node that has rebooted: the ID of the boot that it verifies.
-const ANNOTATION_BOOT_ID: &str = "operator.kairos.io/boot-id";
+use crate::workloads::{soak, taints_and_devices};
 
 /// Waits until a new Pod has started on the node, and its verify command has succeeded.
 pub(super) async fn verifying(
@@ -46,7 +43,10 @@ pub(super) async fn verifying(
         record_reports(&pod, entry);
     }
     if cordoned_by(node).is_some() && is_needed_for_pods(reconcile, &name, entry) {
-        claims::uncordon(reconcile.context, &name, &reconcile.owner).await?;
+        writer::update(reconcile.context, &name, |record| {
+            record.uncordon(&reconcile.owner);
+        })
+        .await?;
     }
     let boot = if spec.reboot_on_success {
         node.boot_id()
@@ -74,7 +74,10 @@ pub(super) async fn verifying(
     }
     if matches!(progress(&pod), Progress::Succeeded(_)) {
         if spec.disrupts() {
-            marks::keep_image(reconcile.context, node).await?;
+            writer::update_from(reconcile.context, node, |record| {
+                record.accept_system(reconcile.node_op);
+            })
+            .await?;
         }
         entry.internal.verified_boot_id = boot.map(str::to_owned);
     }
@@ -92,6 +95,9 @@ pub(super) async fn verifying(
             soak::await_workloads(reconcile, node, entry);
             StepOutcome::Next(NodeStep::Soaking)
         }
+        Progress::Succeeded(_) if taints_and_devices::have_changed(reconcile, node, entry) => {
+            StepOutcome::Next(NodeStep::Soaking)
+        }
         Progress::Succeeded(output) => after_verification(spec, output),
         Progress::Failed(why) => {
             let message = describe_failure("verification", &pod).unwrap_or_else(|| why.into());
@@ -99,7 +105,9 @@ pub(super) async fn verifying(
         }
         Progress::Running => StepOutcome::InProgress,
         Progress::Starting(_)
-            if node.is_ready() && is_confirming(&pod) && pods::age(reconcile, &*pod) >= MIN_AGE =>
+            if node.is_ready()
+                && pods::runs_watchdog_container(&pod)
+                && pods::age(reconcile, &*pod) >= MIN_AGE =>
         {
             let reason = WaitReason::FallbackPending;
             let end = reconcile
@@ -117,10 +125,6 @@ pub(super) async fn verifying(
             outcome => outcome,
         },
     })
-}
-
-fn is_confirming(pod: &Pod) -> bool {
-    state(pod, WATCHDOG_CONTAINER).is_some_and(|confirm| confirm.running.is_some())
 }
 
 fn has_confirmed_change(pod: &Pod) -> bool {
@@ -212,7 +216,8 @@ pub(super) async fn confirm(
 fn has_workloads(spec: &NodeOpSpec, node: &Node) -> bool {
     spec.reboot_on_success
         && spec.rollout.workload_timeout() > 0
-        && !RecordedWorkloads::from_node(node).ready.is_empty()
+        && (!RecordedWorkloads::from_node(node).ready.is_empty()
+            || RecordedWorkloads::is_unreadable(node))
 }
 
 /// Returns what follows when all commands have succeeded. `output` is that of the verify command.

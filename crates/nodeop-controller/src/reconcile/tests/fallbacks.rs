@@ -185,8 +185,10 @@ async fn reboot_timeout_names_command_of_trusted_boot() {
 #[tokio::test(start_paused = true)]
 async fn node_that_has_not_rebooted_needs_no_fallback() {
     let mut world = rebooting("").await;
-    run_for(&mut world, 600).await;
-    assert_failed(&world, "a", NodeReason::RebootTimedOut, "has not rebooted");
+    run_for(&mut world, 400).await;
+    world.end_pods("-resolve", 0, "");
+    run_for(&mut world, 20).await;
+    assert_failed(&world, "a", NodeReason::RebootTimedOut, "is unchanged");
     assert!(!message(&world, "a").contains("previous image"));
 }
 
@@ -265,7 +267,7 @@ async fn rollback_that_has_not_helped_names_persistent_files() {
 
 #[tokio::test(start_paused = true)]
 async fn deletion_keeps_fallback_of_node_that_starts_no_pod() {
-    for (seconds, falls_back) in [(30, false), (170, true)] {
+    for seconds in [30, 170] {
         let mut world = rebooting("WatchdogArmed 1800s").await;
         world.reach("a", NodeStep::Verifying).await;
         let error = json!({"waiting": {"reason": "CreateContainerError", "message": "no runc"}});
@@ -273,11 +275,9 @@ async fn deletion_keeps_fallback_of_node_that_starts_no_pod() {
         run_for(&mut world, seconds).await;
         assert_eq!(reason(&world, "a"), "PodNotStarting");
         delete_operation(&world);
-        // The first reconcile deletes the reboot Pod, and the second releases the node.
-        world.reconcile().await.unwrap();
-        world.reconcile().await.unwrap();
+        finish_deletion(&mut world).await;
         assert!(!world.claim_and_cordon("a").0);
-        assert_eq!(fallback_and_cordon(&world), (falls_back, falls_back));
+        assert_eq!(fallback_and_cordon(&world), (true, true));
     }
 }
 

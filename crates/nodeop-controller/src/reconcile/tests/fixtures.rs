@@ -290,11 +290,20 @@ pub(super) fn create_again(world: &mut World, change: impl FnOnce(&mut Value)) {
     }
 }
 
+/// Lets the Pods succeed that select the running system of a node for its next boot.
+pub(super) async fn cancel_images(world: &mut World) {
+    if !world.paths("-resolve").is_empty() {
+        world.end_pods("-resolve", 0, "");
+        world.reconcile().await.unwrap();
+    }
+}
+
 /// Replaces the NodeOp as its upgrade does after an edit.
 pub(super) async fn replace(world: &mut World) {
     let annotations = json!({"metadata": {"annotations": {ANNOTATION_REPLACED: "true"}}});
     world.patch(NODE_OP, annotations);
     world.reconcile().await.unwrap();
+    cancel_images(world).await;
     assert!(world.status().completion_time.is_some());
     let entries = world.status().node_statuses;
     world.patch(UPGRADE, json!({"status": {"nodeStatuses": entries}}));
@@ -374,4 +383,16 @@ pub(super) async fn requests_in_five_minutes(world: &mut World) -> usize {
         seconds += rest.as_secs() + 1;
     }
     world.server.requests().len() - before
+}
+
+/// Reconciles until the deleted NodeOp is gone, and lets the sweep find out.
+pub(super) async fn finish_deletion(world: &mut World) {
+    for _ in 0..200 {
+        if world.get(NODE_OP).is_null() {
+            world.remove(UPGRADE);
+            return world.sweep_for(200).await;
+        }
+        world.reconcile_after(9).await;
+    }
+    panic!("the deletion does not end: {:?}", world.status());
 }

@@ -212,6 +212,20 @@ async fn with_workloads(log: &mut Log) {
     let mut world = broken_daemon_set(TWO_NODES).await;
     log.record_until_timeout(&mut world, "a DaemonSet does not come back")
         .await;
+    let mut world = draining_upgrade(TWO_NODES, &json!({}));
+    world.reach("a", NodeStep::Verifying).await;
+    let taint = json!({"key": "kernel", "effect": "NoSchedule"});
+    world.patch(&node_path("a"), json!({"spec": {"taints": [taint]}}));
+    pass_verification(&mut world).await;
+    log.record_until_timeout(&mut world, "a node returns with a taint")
+        .await;
+    let mut world = draining_upgrade(TWO_NODES, &json!({}));
+    deploy(&world, "Deployment", "web", &["b"], &json!({}));
+    world.reach("a", NodeStep::Verifying).await;
+    set_pod_ready(&world, "web-0", false);
+    pass_verification(&mut world).await;
+    log.record_until_timeout(&mut world, "an application breaks on another node")
+        .await;
     let mut world = broken("StatefulSet", "db", TWO_NODES).await;
     log.record_until_timeout(&mut world, "a database does not come back")
         .await;

@@ -2,13 +2,11 @@
 
 use api_types::next_boot::{Installation, NextBoot};
 use api_types::rollback::{self, RollbackScope};
-use k8s_openapi::api::core::v1::Node;
 
 use super::*;
-use crate::annotations::marks;
 
 #[tokio::test(start_paused = true)]
-async fn cancelled_upgrade_marks_next_boot_until_reboot() {
+async fn image_that_no_pod_cancels_marks_next_boot_until_reboot() {
     for (step, expected) in [
         (NodeStep::Running, Installation::Interrupted),
         (NodeStep::AwaitingReboot, Installation::Finished),
@@ -19,12 +17,7 @@ async fn cancelled_upgrade_marks_next_boot_until_reboot() {
         world.reach("a", step).await;
         let deleted = json!({"metadata": {"deletionTimestamp": world.now()}});
         world.patch(NODE_OP, deleted);
-        for _ in 0..3 {
-            world.reconcile().await.unwrap();
-            if world.claim_and_cordon("a") == (false, false) {
-                break;
-            }
-        }
+        finish_deletion(&mut world).await;
         let next_boot = NextBoot::from_node(&parse(&world.get(&node_path("a")))).unwrap();
         assert_eq!(
             (&*next_boot.image, next_boot.installation),
@@ -49,75 +42,43 @@ async fn cancelled_upgrade_marks_next_boot_until_reboot() {
     }
 }
 
-/// Returns a cluster whose node `a` is marked as unverified, and has this claim.
-fn marked(claim: Option<&str>) -> (World, NodeOp, Node) {
-    let world = upgrade(json!({}), &["a"]);
-    let annotations = json!({ANNOTATION_UNVERIFIED: "shop/rollout", ANNOTATION_CLAIMED_BY: claim});
-    world.patch(
-        &node_path("a"),
-        json!({"metadata": {"annotations": annotations}}),
-    );
-    let objects = (
-        parse(&world.get(NODE_OP)),
-        parse(&world.get(&node_path("a"))),
-    );
-    (world, objects.0, objects.1)
+/// Returns the bodies of the patches of node `a`.
+fn patches(world: &World) -> Vec<Value> {
+    let requests = world.server.requests().into_iter();
+    requests
+        .filter(|call| call.method == "PATCH" && call.path == node_path("a"))
+        .map(|call| call.body)
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]
-async fn next_boot_mark_needs_claim_and_same_boot() {
-    let ours = Some("shop/rollout@uid-1");
-    for (claim, step, boot, expected) in [
-        (ours, "Rebooting", "boot-1", true),
-        (None, "Rebooting", "boot-1", false),
-        (ours, "Rebooting", "boot-0", false),
-        (ours, "Verifying", "boot-1", false),
-    ] {
-        let (world, node_op, node) = marked(claim);
-        let entry = json!({"phase": "Running", "step": step,
-            "internal": {"bootID": boot, "nodeUID": node.uid()}});
-        marks::set(world.context(), &node_op, "a", &parse(&entry))
-            .await
-            .unwrap();
-        let is_marked = mark(&world, "a", ANNOTATION_NEXT_BOOT).is_string();
-        assert_eq!(is_marked, expected, "{claim:?} {entry}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_upgrades_heed_and_clear_unverified_mark() {
-    for is_upgrade in [true, false] {
-        let (world, mut node_op, node) = marked(None);
-        if !is_upgrade {
-            node_op.metadata.labels = None;
-        }
-        let needs_verification = async || {
-            marks::needs_verification(world.context(), &node_op, "a")
-                .await
-                .unwrap()
-        };
-        assert_eq!(needs_verification().await, is_upgrade);
-        let entry = NodeStatus::default();
-        marks::clear(world.context(), &node_op, &node, &entry)
-            .await
-            .unwrap();
-        assert_eq!(
-            mark(&world, "a", ANNOTATION_UNVERIFIED).is_null(),
-            is_upgrade
-        );
-        assert!(!needs_verification().await);
-    }
+async fn failure_is_one_patch() {
+    let mut world = upgrade(json!({}), &["a", "b"]);
+    world.reach("a", NodeStep::Verifying).await;
+    let before = patches(&world).len();
+    verify(&mut world, "a", 1, "broken").await;
+    assert_eq!(world.entry("a").phase, NodePhase::Failed);
+    assert!(is_unverified(&world, "a"));
+    assert_eq!(world.claim_and_cordon("a"), (false, true));
+    assert_eq!(patches(&world).len(), before + 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn recheck_clears_uncached_mark() {
-    let (world, node_op, mut cached) = marked(None);
-    cached.metadata.annotations = None;
-    let entry = parse(&json!({"phase": "Running", "internal": {"recheck": "AfterFailure"}}));
-    marks::clear(world.context(), &node_op, &cached, &entry)
-        .await
-        .unwrap();
-    assert!(mark(&world, "a", ANNOTATION_UNVERIFIED).is_null());
+    let mut world = upgrade(json!({}), &["a"]);
+    world.reconcile().await.unwrap();
+    annotate(&world, "a", &json!({ANNOTATION_UNVERIFIED: "shop/rollout"}));
+    let cached = world.get(&node_path("a"));
+    world.end_pods("-preflight", 0, "UpToDate v2");
+    world.reconcile().await.unwrap();
+    world.end_pods("-verify", 0, "Upgraded v2");
+    annotate(&world, "a", &json!({ANNOTATION_UNVERIFIED: null}));
+    world.fill_caches();
+    world.are_caches_stale = true;
+    world.put(&node_path("a"), cached);
+    world.reconcile().await.unwrap();
+    assert_eq!(world.entry("a").phase, NodePhase::Completed);
+    assert!(!is_unverified(&world, "a"));
 }
 
 /// The only node of a cluster has no cordon that would show the failure.

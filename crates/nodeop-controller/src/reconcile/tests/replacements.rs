@@ -436,7 +436,7 @@ async fn run_once_pod_is_awaited_until_it_ends() {
             json!([exited(1), running]),
             true,
         ),
-        // A documented limit: this looks like a CI run that has failed.
+        // Nothing creates it again, so it is a CI run that has failed.
         (
             "VirtualMachineInstance",
             "Failed",
@@ -454,6 +454,10 @@ async fn run_once_pod_is_awaited_until_it_ends() {
         add_pod(&world, kind, "vm-1", "a", &with(once, &status));
         set_pod_ready(&world, "vm-1", false);
         run_for(&mut world, 20).await;
+        if phase == "Failed" {
+            assert!(!is_written(&world, "b"));
+            run_for(&mut world, 310).await;
+        }
         assert_eq!(is_written(&world, "b"), !stops, "{kind} {status}");
         if stops {
             run_for(&mut world, 630).await;
@@ -732,21 +736,38 @@ mod stuck_rollout {
         set_pod_ready(world, "db-0", false);
     }
 
+    fn assert_keeps_last_pod(world: &World) {
+        let kept = warning(world, "b", "PodsKept").unwrap();
+        assert!(
+            kept.contains("shop/db-1 (it is the only Ready Pod of a stuck"),
+            "{kept}"
+        );
+    }
+
+    /// An image that `db-2` cannot pull does not reach the replacement either.
+    fn replace_like(world: &World, unready: Unready, template: &str) {
+        replace_on_first_node(world, template);
+        if matches!(unready, PullFailing) {
+            let state = json!({"waiting": {"reason": "ErrImagePull"}});
+            let status = json!({"containerStatuses": [{"name": "app", "state": state}]});
+            world.patch(&pod_path("db-0"), json!({"status": status}));
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn fails_no_completed_node() {
         for (unready, template, replacement, is_blamed) in CASES {
             let mut world = draining_upgrade(&["a", "b", "c"], &json!({"excludeNodes": ["a"]}));
             deploy_db(&world, &["b", "b", "c"], unready, template);
             settle(&mut world).await;
-            replace_on_first_node(&world, replacement);
+            replace_like(&world, unready, replacement);
             run_for(&mut world, 700).await;
             assert!(exists(&world, "db-1"));
             if is_blamed {
                 assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "db-0 on a");
             } else {
                 assert!(!is_unverified(&world, "a"));
-                let message = message(&world, "b");
-                assert!(message.contains("shop/db is stuck (Pod db-0"), "{message}");
+                assert_keeps_last_pod(&world);
             }
         }
     }
@@ -757,7 +778,7 @@ mod stuck_rollout {
             let mut world = draining_upgrade(&["a", "b", "c"], &json!({}));
             deploy_db(&world, &["a", "b", "c"], unready, template);
             world.reach("a", NodeStep::Verifying).await;
-            replace_on_first_node(&world, replacement);
+            replace_like(&world, unready, replacement);
             wait_out_workload_timeout(&mut world).await;
             if is_blamed {
                 assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "db-0 on a");
@@ -770,8 +791,7 @@ mod stuck_rollout {
             run_for(&mut world, 700).await;
             assert!(exists(&world, "db-1"));
             assert_eq!(world.entry("a").phase, NodePhase::Completed);
-            let message = message(&world, "b");
-            assert!(message.contains("shop/db is stuck"), "{message}");
+            assert_keeps_last_pod(&world);
         }
     }
 

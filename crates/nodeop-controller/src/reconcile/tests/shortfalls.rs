@@ -249,9 +249,26 @@ mod last_pod {
         world
     }
 
+    /// Only a Pod that cannot restart in place makes the drain wait for its rollout.
+    fn without_reboot(world: &World) {
+        world.patch(NODE_OP, json!({"spec": {"rebootOnSuccess": false}}));
+    }
+
+    fn assert_restarts_in_place(world: &World) {
+        assert_eq!(world.entry("a").step, Some(NodeStep::Running));
+        assert!(exists(world, "db-1"));
+        let kept = warning(world, "a", "PodsKept").unwrap();
+        assert!(kept.contains("shop/db-1"), "{kept}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn restarts_in_place_in_stuck_rollout() {
+        assert_restarts_in_place(&drain_with_broken_pods("new", |_| {}).await);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn stays_in_stuck_rollout() {
-        let mut world = drain_with_broken_pods("new", |_| {}).await;
+        let mut world = drain_with_broken_pods("new", without_reboot).await;
         assert_eq!(reason(&world, "a"), "DrainBlocked");
         world.reconcile_after(3000).await;
         assert_failed(&world, "a", NodeReason::DrainTimedOut, "Pod db-0 on b");
@@ -262,6 +279,7 @@ mod last_pod {
     #[tokio::test(start_paused = true)]
     async fn stuck_rollout_names_pod_that_was_broken_before_drain() {
         let mut world = rolling(&["a", "b"], &json!({}));
+        without_reboot(&world);
         deploy(&world, "StatefulSet", "db", &["b", "a"], &revision("old"));
         world.patch(&pod_path("db-0"), revision("new"));
         set_pod_ready(&world, "db-0", false);
@@ -276,7 +294,7 @@ mod last_pod {
     /// The user follows the advice: reverts the template, and deletes the broken Pods.
     #[tokio::test(start_paused = true)]
     async fn stays_until_stuck_rollout_has_recovered() {
-        let mut world = drain_with_broken_pods("new", |_| {}).await;
+        let mut world = drain_with_broken_pods("new", without_reboot).await;
         let mut stays_after = async |step: &str, change: &dyn Fn(&World)| {
             change(&world);
             run_for(&mut world, 30).await;
@@ -309,7 +327,7 @@ mod last_pod {
 
     #[tokio::test(start_paused = true)]
     async fn leaves_stuck_rollout_that_is_scaled_down() {
-        let mut world = drain_with_broken_pods("new", |_| {}).await;
+        let mut world = drain_with_broken_pods("new", without_reboot).await;
         let one = json!({"spec": {"replicas": 1}});
         world.patch(&owner_path("StatefulSet", "db"), one);
         run_for(&mut world, 30).await;
@@ -338,7 +356,7 @@ mod last_pod {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn leaves_stuck_rollout_for_repair_and_rollback() {
+    async fn stuck_rollout_holds_up_no_repair_or_rollback() {
         let exemptions: [fn(&World); 2] = [
             |world| annotate(world, "a", &left_by_failure()),
             |world| {
@@ -348,9 +366,14 @@ mod last_pod {
             },
         ];
         for exempt in exemptions {
-            let world = drain_with_broken_pods("new", exempt).await;
-            assert!(!exists(&world, "db-1"));
+            assert_restarts_in_place(&drain_with_broken_pods("new", exempt).await);
         }
+        let world = drain_with_broken_pods("new", |world| {
+            exemptions[1](world);
+            without_reboot(world);
+        })
+        .await;
+        assert!(!exists(&world, "db-1"));
     }
 
     #[tokio::test(start_paused = true)]

@@ -51,6 +51,11 @@ async fn outage_after_success_stops_rollout() {
     world.reconcile_after(3600).await;
     world.reconcile().await.unwrap();
     assert_failed(&world, "a", NodeReason::NodeNotReady, "no longer Ready");
+    cancel_images(&mut world).await;
+    assert_eq!(
+        world.entry("b").state,
+        Some(api_types::nodeop::NodeState::Unchanged)
+    );
     assert_eq!(world.status().phase, Some(Phase::Failed));
     assert_eq!(world.paths("-reboot"), [""; 0]);
     assert_eq!(world.paths("/jobs/").len(), 2);
@@ -199,6 +204,7 @@ async fn ordinary_failure_does_not_hold_other_reboots() {
     let failed = json!({"status": {"conditions": [{"type": "Failed", "status": "True"}]}});
     world.patch(&world.paths("/jobs/rollout-a-")[0], failed);
     world.reconcile().await.unwrap();
+    cancel_images(&mut world).await;
     assert_eq!(world.entry("a").phase, NodePhase::Failed);
     let complete = json!({"status": {"conditions": [{"type": "Complete", "status": "True"}]}});
     world.patch(&world.paths("/jobs/rollout-b-")[0], complete);
