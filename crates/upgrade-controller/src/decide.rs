@@ -5,6 +5,7 @@
 //! NodeOp is built, and `nodeOpName` is set as long as there is a NodeOp whose results count.
 
 mod change;
+mod followers;
 mod hold;
 mod plan;
 mod precedence;
@@ -111,7 +112,8 @@ fn proceed(
 ) -> Plan {
     let upgrade = observed.upgrade;
     // An upgrade that includes new nodes follows its NodeOp, which may continue at any time.
-    let may_continue = follows_new_nodes(upgrade) && node_op.is_some_and(can_resume);
+    let may_continue = follows_new_nodes(upgrade) && node_op.is_some_and(can_resume)
+        || node_op.is_some_and(|node_op| has_late_fallback(&before, node_op));
     if is_terminal(&before) && !may_continue {
         return keep_result(upgrade, before, now);
     }
@@ -179,9 +181,10 @@ fn cancel(observed: &Observed<'_>, mut status: NodeOpUpgradeStatus, now: Timesta
     {
         return Plan::report(status);
     }
-    let remaining = [observed.node_op, observed.recovery_op, observed.rollback_op]
+    let remaining = [observed.node_op, observed.recovery_op]
         .into_iter()
         .flatten()
+        .chain(observed.rollback_ops)
         .find(|node_op| is_own(node_op, upgrade) && node_op.metadata.deletion_timestamp.is_none());
     match remaining {
         Some(node_op) => act(observed, status, Action::delete(node_op), now),
@@ -195,6 +198,16 @@ fn can_resume(node_op: &NodeOp) -> bool {
     let complete = reported(node_op)
         .and_then(|status| operator_runtime::conditions::find(&status.conditions, types::COMPLETE));
     complete.is_some_and(|complete| complete.reason != Reason::Adopted)
+}
+
+/// Returns `true` if a node that this status shows as completed has fallen back since.
+fn has_late_fallback(status: &NodeOpUpgradeStatus, node_op: &NodeOp) -> bool {
+    reported(node_op)
+        .into_iter()
+        .flat_map(|reported| &reported.node_statuses)
+        .filter(|(_, entry)| entry.has_fallen_back())
+        .filter_map(|(name, _)| status.node_statuses.get(name))
+        .any(api_types::nodeop::NodeStatus::has_succeeded)
 }
 
 /// Returns `true` if the NodeOp would start a node that joins, even if it has finished.

@@ -18,8 +18,8 @@ pub(crate) struct Related {
     pub(crate) node_op: Option<NodeOp>,
     /// The NodeOp for the recovery system, if the upgrade may have one.
     pub(crate) recovery_op: Option<NodeOp>,
-    /// The NodeOp for the rollback, if the upgrade may have one.
-    pub(crate) rollback_op: Option<NodeOp>,
+    /// The NodeOps for the rollback, if the upgrade may have one.
+    pub(crate) rollback_ops: Vec<NodeOp>,
     /// The other upgrades that take precedence.
     pub(crate) precedence: Precedence,
 }
@@ -34,11 +34,13 @@ pub(crate) async fn observe(context: &Context, upgrade: &NodeOpUpgrade) -> Resul
         None
     };
     // The same holds for `status.rollback`.
-    let rollback_op = if status.is_some_and(|status| status.rollback.is_some()) {
-        read_node_op(context, upgrade, &rollback_name(upgrade)).await?
-    } else {
-        None
-    };
+    let mut rollback_ops = Vec::new();
+    if let Some(rollback) = status.and_then(|status| status.rollback.as_ref()) {
+        for round in 0..=rollback.earlier_node_ops.len() {
+            rollback_ops
+                .extend(read_node_op(context, upgrade, &rollback_name(upgrade, round)).await?);
+        }
+    }
     let precedence = if needs_new_node_op(upgrade) || yields_to_later_upgrades(upgrade) {
         read_others(context, upgrade).await?
     } else {
@@ -47,7 +49,7 @@ pub(crate) async fn observe(context: &Context, upgrade: &NodeOpUpgrade) -> Resul
     Ok(Related {
         node_op: read_node_op(context, upgrade, &upgrade.name_any()).await?,
         recovery_op,
-        rollback_op,
+        rollback_ops,
         precedence,
     })
 }
@@ -82,7 +84,11 @@ pub(crate) async fn read_upgrade(
         Some(Stored::Unreadable(unreadable)) => {
             context.summaries.record_unreadable(&watched.metadata);
             let condition = types::PROGRESSING;
-            let reason = Reason::InvalidSpec.as_str();
+            let reason = if unreadable.is_in_status {
+                Reason::ReconcileFailed.as_str()
+            } else {
+                Reason::InvalidSpec.as_str()
+            };
             unreadable
                 .reject::<NodeOpUpgrade>(&context.requests, condition, reason)
                 .await?;

@@ -54,7 +54,7 @@ pub(crate) async fn reconcile(watched: &WatchedUpgrade, context: &Context) -> Re
             upgrade: &upgrade,
             node_op: related.node_op.as_ref(),
             recovery_op: related.recovery_op.as_ref(),
-            rollback_op: related.rollback_op.as_ref(),
+            rollback_ops: &related.rollback_ops,
             precedence: &related.precedence,
             rejection: rejection.as_deref(),
             settings: &context.settings,

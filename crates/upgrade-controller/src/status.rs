@@ -23,7 +23,9 @@ use operator_runtime::text::one_line;
 
 pub(crate) use after_last_node::with_after_last_node;
 pub(crate) use coverage::{Results, with_coverage};
-pub(crate) use rollback::{copy_message_to_conditions, follow_fallbacks, with_rollback};
+pub(crate) use rollback::{
+    copy_message_to_conditions, follow_fallbacks, rollback_wait, with_rollback,
+};
 pub(crate) use transitions::{Report, reports};
 
 /// Maximum length of a condition's message, in bytes.
@@ -104,14 +106,20 @@ pub(crate) fn mirror(
         summary: summary.map(|summary| with_done_nodes(summary, &nodes, node_op)),
         image,
         current,
-        rollout,
+        // The baseline is large, and only the nodeop-controller reads it.
+        rollout: rollout.and_then(|rollout| {
+            unless_empty(RolloutStatus {
+                baseline: None,
+                ..rollout
+            })
+        }),
         preview,
         conditions,
         node_statuses: nodes,
         // `last_updated` is set when the status is written.
         ..before
     };
-    if upgrade.spec.rollback_on_failure && !has_finished(&status.conditions) {
+    if upgrade.spec.rolls_back_on_failure() && !has_finished(&status.conditions) {
         rollback::announce(&mut status);
     }
     // If a recovery stage follows a complete NodeOp, the result of the upgrade is not known yet.
@@ -153,7 +161,11 @@ pub(crate) fn exclude_new_nodes(status: &mut NodeOpUpgradeStatus, why: Option<St
         new_nodes_excluded: why,
         ..status.rollout.take().unwrap_or_default()
     };
-    status.rollout = Some(rollout).filter(|rollout| *rollout != RolloutStatus::default());
+    status.rollout = unless_empty(rollout);
+}
+
+fn unless_empty(rollout: RolloutStatus) -> Option<RolloutStatus> {
+    (rollout != RolloutStatus::default()).then_some(rollout)
 }
 
 /// Merges the nodes that the NodeOp lists in its spec with the nodes in its status. Excluded nodes
@@ -180,6 +192,12 @@ fn all_nodes(
         }
     }
     nodes.extend(reported);
+    // The NodeOp does not know which of its completed nodes have followed a rollback.
+    for (name, entry) in &mut nodes {
+        let known = before.node_statuses.get(name);
+        entry.internal.follows_rollback |=
+            known.is_some_and(|known| known.internal.follows_rollback);
+    }
     nodes
 }
 
@@ -272,6 +290,11 @@ pub(crate) fn restarted(status: NodeOpUpgradeStatus) -> NodeOpUpgradeStatus {
         node_statuses: status.node_statuses,
         // The next request may have to keep its digest.
         image: status.image,
+        // The next NodeOp names them in its message for as long as they are down.
+        rollout: unless_empty(RolloutStatus {
+            workloads_down: status.rollout.unwrap_or_default().workloads_down,
+            ..RolloutStatus::default()
+        }),
         recovery: status.recovery,
         history: status.history,
         accepted: status.accepted,
@@ -375,7 +398,8 @@ pub(crate) fn write_after(
     let recovery_op = |status: &NodeOpUpgradeStatus| status.recovery.as_ref()?.node_op_name.clone();
     let rollback_op = |status: &NodeOpUpgradeStatus| {
         let rollback = status.rollback.as_ref()?;
-        Some((rollback.node_op_name.clone(), rollback.is_finished()))
+        let round = rollback.earlier_node_ops.len();
+        Some((round, rollback.node_op_name.clone(), rollback.is_finished()))
     };
     let is_urgent = before.phase != after.phase
         || before.observed_generation != after.observed_generation

@@ -26,8 +26,8 @@ pub(crate) struct Observed<'a> {
     pub(crate) node_op: Option<&'a NodeOp>,
     /// The NodeOp with the name for the recovery system. Only read if the upgrade may have one.
     pub(crate) recovery_op: Option<&'a NodeOp>,
-    /// The NodeOp with the name for the rollback. Only read if the upgrade may have one.
-    pub(crate) rollback_op: Option<&'a NodeOp>,
+    /// The NodeOps with the names for the rounds of the rollback, if the upgrade may have one.
+    pub(crate) rollback_ops: &'a [NodeOp],
     /// The other upgrades that take precedence. They are only looked up if this upgrade requests
     /// new work, or yields to later upgrades.
     pub(crate) precedence: &'a Precedence,

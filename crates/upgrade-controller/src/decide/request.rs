@@ -91,7 +91,7 @@ pub(crate) fn yields_to_later_upgrades(upgrade: &NodeOpUpgrade) -> bool {
 /// Returns `true` if `rollbackOnFailure` was set on an upgrade that had already failed, and the
 /// rollback has not started.
 pub(super) fn requests_late_rollback(upgrade: &NodeOpUpgrade) -> bool {
-    upgrade.spec.rollback_on_failure
+    upgrade.spec.rollback_on_failure == Some(true)
         && upgrade.status.as_ref().is_some_and(|status| {
             is_terminal(status)
                 && status.rollback.is_none()
@@ -252,6 +252,10 @@ pub(super) fn carried_over_nodes(upgrade: &NodeOpUpgrade) -> BTreeMap<String, No
     };
     let stays_done = !checks_again || spec.force || !spec.first_stage().writes_active();
     let carried_over = |entry: &NodeStatus| match entry.phase {
+        // A node that has followed a rollback needs the image again, like a failed one.
+        NodePhase::Completed if entry.internal.follows_rollback => {
+            (!has_new_selector).then(NodeStatus::default)
+        }
         // Check a node that was skipped as newer again, because `allow` may now permit the
         // downgrade.
         NodePhase::Completed
@@ -281,8 +285,8 @@ pub(super) fn carried_over_recovery(upgrade: &NodeOpUpgrade) -> Option<FollowUpS
     nodes.retain(|_, node| node.phase == NodePhase::Completed && node.reason.is_none());
     let stays_done = Edit::since(accepted(upgrade)?, upgrade).keeps_installation();
     stays_done.then_some(FollowUpStatus {
-        node_op_name: None,
         nodes,
+        ..FollowUpStatus::default()
     })
 }
 

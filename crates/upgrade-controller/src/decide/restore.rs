@@ -1,7 +1,7 @@
 //! Keeps a finished upgrade finished when it is restored from a backup without its status. Pure.
 
 use api_types::conditions::{Reason, types};
-use api_types::finished::{Finished, OperationResult};
+use api_types::finished::{Finished, OperationResult, UNKNOWN_RESULT};
 use api_types::names::ANNOTATION_RETRY_NODES;
 use api_types::nodeopupgrade::{AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
 use k8s_openapi::jiff::Timestamp;
@@ -81,6 +81,7 @@ pub(super) fn status(
              retry installs the same image again, even on nodes that were rolled back. If the \
              image was the cause, set spec.image to a working image.",
         ),
+        OperationResult::Unknown => (UpgradePhase::Failed, types::FAILED, UNKNOWN_RESULT),
     };
     let restored = NodeOpUpgradeStatus {
         phase: Some(phase),

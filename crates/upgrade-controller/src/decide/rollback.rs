@@ -1,4 +1,4 @@
-//! Rolls the failed nodes back through another NodeOp, if `spec.rollbackOnFailure` asks for it.
+//! Rolls a failed upgrade back through further NodeOps, as `spec.rollbackOnFailure` says.
 //!
 //! The rollback is an epilogue. The attempt has failed for good before it starts, and the rest of
 //! the controller treats the upgrade as finished from then on: it blocks no other upgrade, a backup
@@ -11,15 +11,21 @@
 //!
 //! The controller selects every failed node that may have booted the image. Whether a node still
 //! has that image, and a previous one that is worth returning to, is for the node agent to decide.
+//!
+//! A NodeOp cannot get further nodes once it has started. So if [`followers`] adds completed nodes,
+//! they get another *round*, with a NodeOp of its own. The earlier NodeOps stay for their logs.
+
+use std::collections::BTreeMap;
 
 use api_types::conditions::{Reason, types};
-use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus};
+use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase, NodeReason, NodeStatus};
 use api_types::nodeopupgrade::{FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_runtime::conditions;
 
 use super::change::Change;
+use super::followers;
 use super::plan::{
     Action, DELETION_POLL, Observed, Plan, Then, act, is_finished, is_own, is_replaced, is_running,
     reported, waiting,
@@ -40,19 +46,9 @@ pub(super) fn follow(
     let Some(mut rollback) = status.rollback.take().or_else(|| begin(observed, &status)) else {
         return Plan::update(status, then);
     };
-    let node_op = own_node_op(observed);
-    let action = if let Some(node_op) = node_op {
-        mirror(&mut rollback, node_op);
-        update(upgrade, node_op)
-    } else if rollback.is_finished() {
-        None
-    } else {
-        create(observed, &mut rollback)
-    };
-    let is_recorded = upgrade
-        .status
-        .as_ref()
-        .is_some_and(|stored| stored.rollback.is_some());
+    let action = advance(observed, &status, &mut rollback);
+    let node_op = own_node_op(observed, &rollback);
+    let is_recorded = is_round_recorded(upgrade, &rollback);
     let status = status::with_rollback(status, upgrade, &rollback, node_op, now);
     match (action, observed.rejection) {
         (None, _) => Plan::report(status),
@@ -62,12 +58,68 @@ pub(super) fn follow(
             let message = format!(
                 "{} The API server rejects nodeop/{}: {cause}",
                 status.message.as_deref().unwrap_or_default(),
-                rollback_name(upgrade)
+                current_name(upgrade, &rollback)
             );
             let reason = Reason::NodeOpRejected;
             Plan::report(status::set(status, upgrade, None, reason, &message, now))
         }
     }
+}
+
+/// Brings `rollback` up to date, adds a round if one is due, and returns the next request.
+fn advance(
+    observed: &Observed<'_>,
+    status: &NodeOpUpgradeStatus,
+    rollback: &mut FollowUpStatus,
+) -> Option<Action> {
+    let upgrade = observed.upgrade;
+    let node_op = own_node_op(observed, rollback);
+    if let Some(node_op) = node_op {
+        mirror(rollback, node_op);
+    }
+    // After a revert, the previous image of the completed nodes is the one that was rejected.
+    if is_disabled(upgrade) || is_reverted(status) {
+        rollback.evidence = None;
+    }
+    if !rollback.is_finished() {
+        return match node_op {
+            Some(node_op) => update(upgrade, rollback, node_op),
+            None => create(observed, rollback),
+        };
+    }
+    let nodes = followers::next_round(upgrade, status, rollback);
+    if nodes.is_empty() {
+        return None;
+    }
+    let pending = nodes.into_iter().map(|name| (name, NodeStatus::default()));
+    rollback.nodes.extend(pending);
+    rollback
+        .earlier_node_ops
+        .push(current_name(upgrade, rollback));
+    rollback.node_op_name = None;
+    create(observed, rollback)
+}
+
+/// Returns `true` if the stored status has the current round, whose NodeOp may then be created.
+fn is_round_recorded(upgrade: &NodeOpUpgrade, rollback: &FollowUpStatus) -> bool {
+    upgrade
+        .status
+        .as_ref()
+        .and_then(|stored| stored.rollback.as_ref())
+        .is_some_and(|stored| stored.earlier_node_ops == rollback.earlier_node_ops)
+}
+
+/// Returns `true` if the spec stops a rollback that has started. The default counts only at the
+/// moment of the failure, so an edit of `stopOnFailure` does not.
+fn is_disabled(upgrade: &NodeOpUpgrade) -> bool {
+    upgrade.spec.rollback_on_failure == Some(false)
+}
+
+fn is_reverted(status: &NodeOpUpgradeStatus) -> bool {
+    status
+        .accepted
+        .as_ref()
+        .is_some_and(|accepted| accepted.is_reverted)
 }
 
 /// Returns the first state of the rollback, if one is due.
@@ -77,15 +129,20 @@ fn begin(observed: &Observed<'_>, status: &NodeOpUpgradeStatus) -> Option<Follow
     // One commit may set the field in the upgrades of all past versions.
     let is_obsolete = requests_late_rollback(observed.upgrade)
         && (status.covered_by.is_some() || observed.precedence.superseding.is_some());
-    if !spec.rollback_on_failure || !has_failed || is_obsolete {
+    // An administrator may have dealt with an earlier failure, so only an explicit field undoes it.
+    let is_earlier_failure = observed.upgrade.status.as_ref().is_some_and(|stored| {
+        status::is_terminal(stored) && stored.phase == Some(UpgradePhase::Failed)
+    });
+    let is_wanted = if is_earlier_failure {
+        spec.rollback_on_failure == Some(true)
+    } else {
+        spec.rolls_back_on_failure()
+    };
+    if !is_wanted || !has_failed || is_obsolete {
         return None;
     }
-    let is_reverted = status
-        .accepted
-        .as_ref()
-        .is_some_and(|accepted| accepted.is_reverted);
     let first_state = |entry: &NodeStatus| {
-        if is_reverted && entry.has_failed_for_workloads() {
+        if is_reverted(status) && entry.has_failed_for_workloads() {
             skipped(REVERTED)
         } else {
             NodeStatus::default()
@@ -103,16 +160,28 @@ fn begin(observed: &Observed<'_>, status: &NodeOpUpgradeStatus) -> Option<Follow
     (!rollback.nodes.is_empty()).then_some(rollback)
 }
 
-fn own_node_op<'a>(observed: &Observed<'a>) -> Option<&'a NodeOp> {
-    let node_op = observed.rollback_op;
-    node_op.filter(|node_op| is_own(node_op, observed.upgrade))
+fn current_name(upgrade: &NodeOpUpgrade, rollback: &FollowUpStatus) -> String {
+    rollback_name(upgrade, rollback.earlier_node_ops.len())
+}
+
+/// Returns the NodeOp with the name of the current round, regardless of its owner.
+fn named_node_op<'a>(observed: &Observed<'a>, rollback: &FollowUpStatus) -> Option<&'a NodeOp> {
+    let name = current_name(observed.upgrade, rollback);
+    observed
+        .rollback_ops
+        .iter()
+        .find(|node_op| node_op.name_any() == name)
+}
+
+fn own_node_op<'a>(observed: &Observed<'a>, rollback: &FollowUpStatus) -> Option<&'a NodeOp> {
+    named_node_op(observed, rollback).filter(|node_op| is_own(node_op, observed.upgrade))
 }
 
 /// Returns the request that creates the NodeOp. Ends the rollback instead if that is impossible, or
 /// no longer wanted.
 fn create(observed: &Observed<'_>, rollback: &mut FollowUpStatus) -> Option<Action> {
     let upgrade = observed.upgrade;
-    let name = rollback_name(upgrade);
+    let name = current_name(upgrade, rollback);
     // The nodes have pulled the agent of the upgrade, and may be unable to pull a newer one.
     let agent_image = observed
         .node_op
@@ -123,8 +192,8 @@ fn create(observed: &Observed<'_>, rollback: &mut FollowUpStatus) -> Option<Acti
         _ if rollback.node_op_name.is_some() => {
             failed(format!("The NodeOp {name} was deleted before it finished."))
         }
-        _ if !upgrade.spec.rollback_on_failure => skipped(STOPPED),
-        _ if observed.rollback_op.is_some() => {
+        _ if is_disabled(upgrade) => skipped(STOPPED),
+        _ if named_node_op(observed, rollback).is_some() => {
             failed(format!("Another NodeOp has the name {name}."))
         }
         None => failed(
@@ -138,11 +207,14 @@ fn create(observed: &Observed<'_>, rollback: &mut FollowUpStatus) -> Option<Acti
                 .filter(|(_, node)| !node.phase.is_terminal())
                 .map(|(name, _)| name.clone())
                 .collect();
-            let node_op = rollback_node_op(upgrade, nodes, agent_image);
+            let round = rollback.earlier_node_ops.len();
+            let mut node_op = rollback_node_op(upgrade, round, nodes, agent_image);
+            node_op.spec = followers::with_gates(upgrade, rollback, node_op.spec);
             return Some(Action::Create(Box::new(node_op)));
         }
     };
     end(rollback, &result);
+    rollback.evidence = None;
     None
 }
 
@@ -182,15 +254,25 @@ fn end(rollback: &mut FollowUpStatus, result: &NodeStatus) {
 }
 
 /// Returns the request that brings an unfinished NodeOp in line with the upgrade's spec.
-fn update(upgrade: &NodeOpUpgrade, node_op: &NodeOp) -> Option<Action> {
+fn update(upgrade: &NodeOpUpgrade, rollback: &FollowUpStatus, node_op: &NodeOp) -> Option<Action> {
     if is_finished(node_op) || node_op.metadata.deletion_timestamp.is_some() {
         return None;
     }
-    let spec = updated_rollback_spec(&upgrade.spec, node_op.spec.clone());
-    Action::edit(node_op, &spec).or_else(|| {
-        let must_stop = !upgrade.spec.rollback_on_failure && can_stop(node_op);
+    Action::edit(node_op, &updated_spec(upgrade, rollback, node_op)).or_else(|| {
+        let is_in_the_way = Change::classify(upgrade) == Change::NewImage
+            && followers::is_refused(rollback, node_op);
+        let must_stop = (is_disabled(upgrade) || is_in_the_way) && can_stop(node_op);
         must_stop.then(|| Action::stop(node_op))
     })
+}
+
+fn updated_spec(
+    upgrade: &NodeOpUpgrade,
+    rollback: &FollowUpStatus,
+    node_op: &NodeOp,
+) -> NodeOpSpec {
+    let spec = updated_rollback_spec(&upgrade.spec, node_op.spec.clone());
+    followers::with_gates(upgrade, rollback, spec)
 }
 
 /// Returns `true` if the NodeOp has not been told to stop, and may be.
@@ -208,51 +290,74 @@ fn can_stop(node_op: &NodeOp) -> bool {
         && reported(node_op).is_none_or(|status| !status.node_statuses.values().any(awaits_reboot))
 }
 
-/// Deletes the NodeOp before the upgrade restarts. Returns `None` once it is gone.
+/// Deletes the NodeOps before the upgrade restarts. Returns `None` once they are gone.
 ///
 /// A retry stops the rollback, because it asks for the same image again. A new image lets it
 /// finish. That image may have to wait a week for its maintenance window, and it needs a working
 /// image to fall back to.
 pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
     let upgrade = observed.upgrade;
-    let node_op = own_node_op(observed)?;
-    let stored = upgrade.status.clone().unwrap_or_default();
-    let mut rollback = stored.rollback.clone().unwrap_or_default();
-    mirror(&mut rollback, node_op);
-    if !is_running(node_op) {
-        end(&mut rollback, &skipped(STOPPED));
-        rollback.node_op_name = None;
+    let stored = upgrade.status.as_ref()?;
+    let mut rollback = stored.rollback.clone()?;
+    if Change::classify(upgrade) == Change::NewImage && !is_disabled(upgrade) {
+        let action = advance(observed, stored, &mut rollback);
+        if let (Some(Action::Create(_)), Some(cause)) = (&action, observed.rejection) {
+            let why = format!("The API server rejects its NodeOp: {cause}");
+            end(&mut rollback, &failed(why));
+        }
+        if !rollback.is_finished() {
+            let message = format!(
+                "The new image follows when nodeop/{} has rolled back the failed image. To stop \
+                 that rollback, set spec.rollbackOnFailure to false.",
+                current_name(upgrade, &rollback)
+            );
+            let status = before_restart(observed, &rollback, &message, now);
+            return Some(match action {
+                Some(_) if !is_round_recorded(upgrade, &rollback) => {
+                    Plan::update(status, Then::DecideAgain)
+                }
+                Some(action) => act(observed, status, action, now),
+                None => Plan::report(status),
+            });
+        }
     }
-    let is_saved = stored.rollback.as_ref() == Some(&rollback);
-    let status = NodeOpUpgradeStatus {
-        phase: Some(UpgradePhase::Running),
-        ..status::with_rollback(stored, upgrade, &rollback, Some(node_op), now)
-    };
-    let may_finish =
-        upgrade.spec.rollback_on_failure && Change::classify(upgrade) == Change::NewImage;
+    stop_and_delete(observed, rollback, now)
+}
+
+/// Stops the current round, saves its results, and deletes the NodeOps of all rounds.
+fn stop_and_delete(
+    observed: &Observed<'_>,
+    mut rollback: FollowUpStatus,
+    now: Timestamp,
+) -> Option<Plan> {
+    let upgrade = observed.upgrade;
+    let node_op = observed
+        .rollback_ops
+        .iter()
+        .rfind(|node_op| is_own(node_op, upgrade))?;
+    if let Some(current) = own_node_op(observed, &rollback) {
+        mirror(&mut rollback, current);
+    }
     let name = node_op.name_any();
-    let message = if !is_running(node_op) {
-        format!("The edit or retry takes effect once the operator has deleted nodeop/{name}.")
-    } else if may_finish {
-        format!(
-            "The new image follows when nodeop/{name} has rolled the failed nodes back. To stop \
-             that rollback, set spec.rollbackOnFailure to false."
-        )
-    } else {
+    let message = if is_running(node_op) {
         format!(
             "The edit or retry takes effect when nodeop/{name} has finished the rollback of its \
              current node, and is deleted."
         )
+    } else {
+        end(&mut rollback, &skipped(STOPPED));
+        rollback.node_op_name = None;
+        format!("The edit or retry takes effect once the operator has deleted nodeop/{name}.")
     };
-    let status = waiting(upgrade, status, Reason::Replaced, &message, now);
+    let status = before_restart(observed, &rollback, &message, now);
+    let is_saved = upgrade.status.as_ref()?.rollback == status.rollback;
     let is_terminating = node_op.metadata.deletion_timestamp.is_some();
     Some(if is_terminating {
         Plan::update(status, Then::Poll(DELETION_POLL))
     } else if is_running(node_op) {
         // Pausing or resuming the upgrade must also pause or resume the NodeOp.
-        let spec = updated_rollback_spec(&upgrade.spec, node_op.spec.clone());
-        let must_stop = !may_finish && can_stop(node_op);
-        match Action::edit(node_op, &spec).or_else(|| must_stop.then(|| Action::stop(node_op))) {
+        let edit = Action::edit(node_op, &updated_spec(upgrade, &rollback, node_op));
+        match edit.or_else(|| can_stop(node_op).then(|| Action::stop(node_op))) {
             Some(action) => act(observed, status, action, now),
             None => Plan::report(status),
         }
@@ -261,6 +366,35 @@ pub(super) fn remove(observed: &Observed<'_>, now: Timestamp) -> Option<Plan> {
     } else {
         Plan::update(status, Then::DecideAgain)
     })
+}
+
+/// Returns the status of an upgrade whose next attempt waits for its rollback.
+fn before_restart(
+    observed: &Observed<'_>,
+    rollback: &FollowUpStatus,
+    message: &str,
+    now: Timestamp,
+) -> NodeOpUpgradeStatus {
+    let upgrade = observed.upgrade;
+    let stored = upgrade.status.clone().unwrap_or_default();
+    let node_op = own_node_op(observed, rollback);
+    let status = NodeOpUpgradeStatus {
+        phase: Some(UpgradePhase::Running),
+        ..status::with_rollback(stored, upgrade, rollback, node_op, now)
+    };
+    // The rollback may wait a week for its window, or for the end of a pause.
+    let wait = node_op.and_then(status::rollback_wait);
+    match wait {
+        Some((reason, why)) if !rollback.is_finished() => status::set(
+            status,
+            upgrade,
+            None,
+            reason,
+            &format!("{message} {why}"),
+            now,
+        ),
+        _ => waiting(upgrade, status, Reason::Replaced, message, now),
+    }
 }
 
 /// Copies the state of the NodeOp's nodes to the status.
@@ -277,6 +411,7 @@ fn mirror(rollback: &mut FollowUpStatus, node_op: &NodeOp) {
             *node = NodeStatus::default();
         }
     }
+    mirror_evidence(rollback, &reported.node_statuses);
     if is_finished(node_op) {
         let why = if is_replaced(node_op) {
             STOPPED
@@ -289,6 +424,28 @@ fn mirror(rollback: &mut FollowUpStatus, node_op: &NodeOp) {
     }
 }
 
+/// Copies the evidence of the node that was rolled back last.
+fn mirror_evidence(rollback: &mut FollowUpStatus, entries: &BTreeMap<String, NodeStatus>) {
+    let latest = entries
+        .values()
+        .filter(|entry| entry.has_succeeded() && entry.internal.evidence.is_some())
+        .max_by_key(|entry| &entry.last_updated);
+    if let Some(latest) = latest {
+        rollback.evidence.clone_from(&latest.internal.evidence);
+        // That node has waited for the workloads that earlier nodes have left down.
+        if !latest.leaves_workloads_down() {
+            for node in rollback.nodes.values_mut() {
+                node.warnings
+                    .retain(|kept| kept.reason != NodeReason::WorkloadsNotReady);
+            }
+        }
+    }
+    // A rollback that has harmed a node, or whose workloads fail there too, takes no further node.
+    if entries.values().any(NodeStatus::has_failed_after_command) {
+        rollback.evidence = None;
+    }
+}
+
 fn to_rollback_node(entry: &NodeStatus) -> NodeStatus {
     if entry.phase == NodePhase::Failed && entry.reason == Some(NodeReason::Replaced) {
         return NodeStatus {
@@ -296,7 +453,7 @@ fn to_rollback_node(entry: &NodeStatus) -> NodeStatus {
             ..skipped(STOPPED)
         };
     }
-    // The drain may have moved a broken Pod to a node that has succeeded, and keeps the image.
+    // The drain may have moved a broken Pod to a node that has completed.
     // The warning of the node agent names the files that the previous image has taken back.
     let mut warnings = entry.warnings.clone();
     warnings.retain(|kept| match kept.reason {

@@ -11,6 +11,7 @@ use crate::testing::{at, node_op_status, upgrade};
 
 mod digest;
 mod edits;
+mod followers;
 mod gitops;
 mod intent;
 mod messages;
@@ -26,6 +27,8 @@ struct Fixture {
     node_op: Option<NodeOp>,
     recovery_op: Option<NodeOp>,
     rollback_op: Option<NodeOp>,
+    /// The NodeOps of the rollback's second and later rounds.
+    later_rounds: Vec<Option<NodeOp>>,
     others: Vec<NodeOpUpgrade>,
     rejection: Option<&'static str>,
     second: i64,
@@ -39,6 +42,7 @@ impl Fixture {
             node_op: None,
             recovery_op: None,
             rollback_op: None,
+            later_rounds: vec![None; 5],
             others: Vec::new(),
             rejection: None,
             second: 0,
@@ -102,10 +106,14 @@ impl Fixture {
 
     /// Returns the NodeOp of this name, and how the summary of requests refers to it.
     fn stored(&mut self, name: &str) -> (&mut Option<NodeOp>, &'static str) {
+        let round = (0..=self.later_rounds.len())
+            .find(|round| name == crate::objects::node_op::rollback_name(&self.upgrade, *round));
         if name == self.upgrade.name_any() {
             (&mut self.node_op, "")
-        } else if name == crate::objects::node_op::rollback_name(&self.upgrade) {
+        } else if round == Some(0) {
             (&mut self.rollback_op, " rollback")
+        } else if let Some(round) = round {
+            (&mut self.later_rounds[round - 1], " round")
         } else {
             (&mut self.recovery_op, " recovery")
         }
@@ -129,11 +137,17 @@ impl Fixture {
         for other in &self.others {
             precedence.add(&self.upgrade, other, at(self.second));
         }
+        let rollback_ops: Vec<NodeOp> = self
+            .rollback_op
+            .iter()
+            .chain(self.later_rounds.iter().flatten())
+            .cloned()
+            .collect();
         let observed = Observed {
             upgrade: &self.upgrade,
             node_op: self.node_op.as_ref(),
             recovery_op: self.recovery_op.as_ref(),
-            rollback_op: self.rollback_op.as_ref(),
+            rollback_ops: &rollback_ops,
             precedence: &precedence,
             rejection: self.rejection,
             settings: &BuildSettings::default(),

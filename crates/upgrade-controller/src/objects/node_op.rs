@@ -8,7 +8,9 @@ use api_types::names::LABEL_NODEOPUPGRADE;
 use api_types::nodeop::{
     Advanced, DrainOptions, NodeOp, NodeOpSpec, NodePhase, PreflightCommand, VerifyCommand, no_node,
 };
-use api_types::nodeopupgrade::{AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeSpec};
+use api_types::nodeopupgrade::{
+    AcceptedRequest, NodeOpUpgrade, NodeOpUpgradeSpec, keeps_kubernetes_minor,
+};
 use api_types::rollback::{self, RollbackScope};
 use api_types::rollout::Rollout;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -65,9 +67,13 @@ pub fn recovery_name(upgrade: &NodeOpUpgrade) -> String {
     derived_name(upgrade, "recovery")
 }
 
-/// Returns the name of the NodeOp that rolls the failed nodes back, like [`recovery_name`].
-pub fn rollback_name(upgrade: &NodeOpUpgrade) -> String {
-    derived_name(upgrade, "rollback")
+/// Returns the name of the NodeOp for one round of the rollback, like [`recovery_name`]. Round 0
+/// has the failed nodes.
+pub fn rollback_name(upgrade: &NodeOpUpgrade, round: usize) -> String {
+    match round {
+        0 => derived_name(upgrade, "rollback"),
+        _ => derived_name(upgrade, &format!("rollback{}", round + 1)),
+    }
 }
 
 fn derived_name(upgrade: &NodeOpUpgrade, purpose: &str) -> String {
@@ -91,7 +97,12 @@ fn request_id(upgrade: &NodeOpUpgrade) -> String {
 }
 
 /// Returns the NodeOp that rolls `nodes` back, if they still have the image of this upgrade.
-pub fn rollback_node_op(upgrade: &NodeOpUpgrade, nodes: Vec<String>, agent_image: &str) -> NodeOp {
+pub fn rollback_node_op(
+    upgrade: &NodeOpUpgrade,
+    round: usize,
+    nodes: Vec<String>,
+    agent_image: &str,
+) -> NodeOp {
     let scope = RollbackScope::InstalledFor(request_id(upgrade));
     let spec = NodeOpSpec {
         // A kubelet may ask for the credentials even if it has the image.
@@ -99,14 +110,14 @@ pub fn rollback_node_op(upgrade: &NodeOpUpgrade, nodes: Vec<String>, agent_image
         ..rollback::spec(nodes, agent_image, &scope)
     };
     NodeOp {
-        metadata: metadata(upgrade, rollback_name(upgrade)),
+        metadata: metadata(upgrade, rollback_name(upgrade, round)),
         spec: updated_rollback_spec(&upgrade.spec, spec),
         status: None,
     }
 }
 
 /// Returns the spec of a rollback with the settings that it takes from its upgrade. Maintenance
-/// windows and health checks are not among them, because they would prolong the damage.
+/// windows and health checks are not among them, because they depend on the damage that remains.
 pub(crate) fn updated_rollback_spec(upgrade: &NodeOpUpgradeSpec, spec: NodeOpSpec) -> NodeOpSpec {
     NodeOpSpec {
         paused: upgrade.paused,
@@ -287,6 +298,7 @@ fn options(
     accepted: &AcceptedRequest,
 ) -> UpgradeOptions {
     let request_id = stage.writes_active().then(|| request_id(upgrade));
+    let keeps_kubernetes_minor = keeps_kubernetes_minor(&upgrade.metadata, &upgrade.spec.image);
     let upgrade = &upgrade.spec;
     // A recovery stage does not skip a node for being up to date, because the running version says
     // nothing about the version of the recovery system.
@@ -321,6 +333,7 @@ fn options(
         new_nodes_since: accepted.requested_at.as_ref().map(|at| at.0.as_second()),
         allow: upgrade.allow.clone().unwrap_or_default(),
         is_reverted: accepted.is_reverted,
+        keeps_kubernetes_minor,
         debug: upgrade.debug,
         fallback_after_seconds: fallback_after_seconds
             .filter(|seconds| stage.writes_active() && *seconds > 0),

@@ -54,7 +54,7 @@ fn has_started_recovery(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatu
                 NodePhase::Pending | NodePhase::Preflight => false,
                 // A completed node with a reason was skipped.
                 NodePhase::Completed => node.reason.is_none(),
-                NodePhase::Running | NodePhase::Failed => true,
+                NodePhase::Running | NodePhase::Failed | NodePhase::Unknown => true,
             };
             has_started && earlier.is_none_or(|earlier| earlier.phase != node.phase)
         })

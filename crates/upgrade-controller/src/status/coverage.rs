@@ -106,7 +106,10 @@ fn to_cover(status: &NodeOpUpgradeStatus) -> Option<Vec<(Target, Time)>> {
     if !is_terminal(status) || status.covered_by.is_some() || !are_known {
         return None;
     }
-    let has_failed = status.phase == Some(UpgradePhase::Failed);
+    // If the cluster is degraded, any of the completed nodes may be the cause.
+    let rollout = status.rollout.as_ref();
+    let is_degraded = rollout.is_some_and(|rollout| rollout.degradation.is_some());
+    let has_failed = status.phase == Some(UpgradePhase::Failed) && !is_degraded;
     entries(status)
         .filter(|(_, phase, _)| !has_failed || *phase != NodePhase::Completed)
         .map(|(target, _, time)| Some((target, time.or(status.completion_time.as_ref())?.clone())))
@@ -143,11 +146,13 @@ fn entries(
         .node_statuses
         .iter()
         .map(move |(node, entry)| {
-            (
-                Target::new(node, first),
-                entry.phase,
-                entry.last_updated.as_ref(),
-            )
+            // A node that has followed a rollback no longer has the image.
+            let phase = if entry.internal.follows_rollback {
+                NodePhase::Failed
+            } else {
+                entry.phase
+            };
+            (Target::new(node, first), phase, entry.last_updated.as_ref())
         })
         .chain(not_started)
         .chain(recovery)
@@ -214,6 +219,17 @@ mod tests {
             "summary": {"total": total}, "rollout": {"notStarted": ["c"]},
             "nodeStatuses": {"a": {"phase": "Completed"}, "b": {"phase": "Failed"}}});
         results("", status)
+    }
+
+    #[test]
+    fn degraded_upgrade_is_covered_on_its_completed_nodes() {
+        let status = json!({"phase": "Failed", "completionTime": at(10), "summary": {"total": 1},
+            "rollout": {"degradation": "m"}, "nodeStatuses": {"a": {"phase": "Completed"}}});
+        let degraded = results("", status);
+        for (node, is_covered) in [("a", true), ("b", false)] {
+            let later = succeeded("", node, 20);
+            assert_eq!(degraded.covered_by(&[&later]).is_some(), is_covered);
+        }
     }
 
     #[test]

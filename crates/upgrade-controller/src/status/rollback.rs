@@ -8,8 +8,8 @@
 use api_types::agent::{UpgradeCode, code_of};
 use api_types::conditions::{Reason, types};
 use api_types::nodeop::{
-    CordonOwner, FailedNode, FailedState, FallbackPhase, NodeOp, NodePhase, NodeReason, NodeStatus,
-    main_failure,
+    CordonOwner, FailedNode, FailedState, FallbackPhase, ImageVerdict, NextStep, NodeOp, NodePhase,
+    NodeReason, NodeState, NodeStatus, NodeStep, main_failure,
 };
 use api_types::nodeopupgrade::{
     Deferral, FollowUpStatus, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase,
@@ -105,8 +105,10 @@ pub(crate) fn with_rollback(
     now: Timestamp,
 ) -> NodeOpUpgradeStatus {
     for (name, node) in &rollback.nodes {
-        if let Some(entry) = status.node_statuses.get_mut(name) {
-            describe_node(name, entry, node);
+        match status.node_statuses.get_mut(name) {
+            Some(entry) if entry.has_succeeded() => describe_follower(entry, node),
+            Some(entry) => describe_node(name, entry, node),
+            None => {}
         }
     }
     status.rollback = Some(rollback.clone());
@@ -137,6 +139,26 @@ pub(super) fn rolled_back_among(status: &NodeOpUpgradeStatus, failed: &[String])
         .filter(|name| status.is_rolled_back(name))
         .cloned()
         .collect()
+}
+
+/// Describes a node that had completed, and follows the failed nodes.
+fn describe_follower(entry: &mut NodeStatus, rollback: &NodeStatus) {
+    entry.internal.follows_rollback |= rollback.has_succeeded()
+        || rollback.step.is_some_and(NodeStep::has_drained)
+        || rollback.state.is_some_and(NodeState::is_changed);
+    let why = rollback.message.as_deref().unwrap_or_default();
+    let state = match FailedNode::assess(entry, Some(rollback)).state {
+        FailedState::RollingBack => "The node is being rolled back.".to_owned(),
+        FailedState::RolledBack => format!(
+            "The node was rolled back to its previous image.{}",
+            describe_version(rollback)
+        ),
+        _ if rollback.phase == NodePhase::Failed => format!("Its rollback has failed. {why}"),
+        _ => format!("The node keeps the image. {why}"),
+    };
+    entry.message = Some(format!(
+        "The node had completed, but the image has failed on another. {state}"
+    ));
 }
 
 fn describe_node(name: &str, entry: &mut NodeStatus, rollback: &NodeStatus) {
@@ -234,6 +256,23 @@ fn cause(status: &NodeOpUpgradeStatus) -> String {
     }
 }
 
+/// Returns the reason and the message of a rollback that is not progressing. A pause or a problem
+/// keeps its own reason, which alerts rely on.
+pub(crate) fn rollback_wait(node_op: &NodeOp) -> Option<(Reason, &str)> {
+    let condition = conditions::find(&node_op.status.as_ref()?.conditions, types::PROGRESSING)?;
+    let reason = Reason::from_condition(condition)?;
+    (condition.status != "True").then_some((reason, &condition.message))
+}
+
+/// Returns a space and the sentence about the nodes that were rolled back, if there are any.
+fn describe_rolled_back(status: &NodeOpUpgradeStatus) -> String {
+    status
+        .rolled_back
+        .as_ref()
+        .map(|names| format!(" Rolled back to the previous image: {names}."))
+        .unwrap_or_default()
+}
+
 fn in_progress(
     mut status: NodeOpUpgradeStatus,
     upgrade: &NodeOpUpgrade,
@@ -251,19 +290,17 @@ fn in_progress(
     let nodes: Vec<&String> = rollback
         .nodes
         .iter()
-        .filter(|(_, node)| node.reason != Some(NodeReason::Skipped))
+        .filter(|(_, node)| !node.phase.is_terminal())
         .map(|(name, _)| name)
         .collect();
     let detail = reported.message.map(|message| format!(" {message}"));
     let message = format!(
-        "{cause} Rolling back {}.{}",
+        "{cause}{} Rolling back {}.{}",
+        describe_rolled_back(&status),
         names(&nodes),
         detail.unwrap_or_default()
     );
-    // A pause or a problem keeps its own reason, which alerts rely on.
-    let wait = conditions::find(&reported.conditions, types::PROGRESSING)
-        .filter(|condition| condition.status != "True")
-        .and_then(Reason::from_condition);
+    let wait = node_op.and_then(rollback_wait).map(|(reason, _)| reason);
     let progressing = wait.is_none().then_some(types::PROGRESSING);
     let reason = wait.unwrap_or(Reason::RollingBack);
     set(status, upgrade, progressing, reason, &message, now)
@@ -289,11 +326,7 @@ fn finished(
         .and_then(|stored| stored.completion_time.clone());
     status.completion_time = first_reported.or(Some(Time(now)));
     status.current = None;
-    let rolled_back = status
-        .rolled_back
-        .as_ref()
-        .map(|names| format!(" Rolled back to the previous image: {names}."))
-        .unwrap_or_default();
+    let rolled_back = describe_rolled_back(&status);
     let problem = |phase| {
         rollback
             .nodes
@@ -320,7 +353,17 @@ fn finished(
             .map(|entry| describe_fallback(name, entry))
             .unwrap_or_default();
         let why = node.message.as_deref().unwrap_or_default();
-        format!(" {what} {why}{fallback}")
+        let others: Vec<&String> = rollback
+            .nodes
+            .keys()
+            .filter(|other| *other != name && !status.is_rolled_back(other))
+            .collect();
+        let others = if others.is_empty() {
+            String::new()
+        } else {
+            format!(" Not rolled back either: {}.", names(&others))
+        };
+        format!(" {what} {why}{fallback}{others}")
     });
     let reason = if damage.is_none() && problem.is_none() {
         Reason::RolledBack
@@ -330,14 +373,21 @@ fn finished(
     let upgraded = status
         .describe_upgraded_nodes()
         .map(|text| format!(" {text}"));
-    let rest: String = [damage, upgraded, not_rolled_back]
+    let rest: String = [damage, not_rolled_back, upgraded]
         .into_iter()
         .flatten()
         .collect();
     let next_step = problem
-        .or(rollback.nodes.first_key_value())
-        .and_then(|(name, node)| {
-            let node = FailedNode::assess(status.node_statuses.get(name)?, Some(node));
+        .into_iter()
+        .chain(&rollback.nodes)
+        .find_map(|(name, _)| {
+            let mut node = status.failed_node(name)?;
+            // The workload has failed on two machines, so its placement is not the cause.
+            if node.next_step == NextStep::CheckPlacement
+                && rollback.verdict() == ImageVerdict::Proven
+            {
+                node.next_step = NextStep::SetWorkingImage;
+            }
             Some(describe_next_step(name, node))
         })
         .unwrap_or_default();

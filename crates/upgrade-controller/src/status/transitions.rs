@@ -61,8 +61,11 @@ fn node_report(name: &str, entry: &NodeStatus) -> Option<Report> {
             NodeResult::Failed,
             format!("{name} failed: {message}"),
         ),
-        NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => {
-            let reason = entry.reason.filter(|reason| reason.needs_attention())?;
+        NodePhase::Pending | NodePhase::Preflight | NodePhase::Running | NodePhase::Unknown => {
+            if !entry.needs_attention() {
+                return None;
+            }
+            let reason = entry.reason?;
             let note = format!("{name}: {message}");
             return Some(Report::warning(reason.into(), note).on_node(name));
         }
@@ -169,7 +172,10 @@ fn rollbacks<'a>(
             let message = after.node_statuses.get(name)?.message.as_deref()?;
             let note = format!("{name}: {message}");
             let report = match node.phase {
-                NodePhase::Pending | NodePhase::Preflight | NodePhase::Running => return None,
+                NodePhase::Pending
+                | NodePhase::Preflight
+                | NodePhase::Running
+                | NodePhase::Unknown => return None,
                 NodePhase::Completed if node.has_succeeded() => {
                     Report::normal("NodeRolledBack", note)
                 }

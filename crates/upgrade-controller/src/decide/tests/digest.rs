@@ -100,3 +100,13 @@ fn reverted_edit_keeps_digest() {
     status.image = serde_json::from_value(json!({"name": "i:2", "digest": "sha256:a"})).unwrap();
     assert_eq!(next_image(&mut fixture), "i:2@sha256:a");
 }
+
+/// After a return to an older operator, the user has to remove the value from the spec.
+#[test]
+fn unknown_value_in_accepted_spec_keeps_digest() {
+    let mut fixture = failed_with(ONE_DONE_ONE_FAILED);
+    let accepted = fixture.upgrade.status.as_mut().unwrap().accepted.as_mut();
+    accepted.unwrap().spec["allow"] = json!(["Later"]);
+    fixture.edit("image: 'i:2'\nupgradeRecovery: true");
+    assert_eq!(next_image(&mut fixture), "i:2@sha256:a");
+}

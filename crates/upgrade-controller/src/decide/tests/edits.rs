@@ -3,6 +3,7 @@
 use api_types::nodeop::FIXED_FIELDS;
 
 use super::intent::finished;
+use super::rollback::OFF;
 use super::*;
 
 const REBOOTING: &str = "b: {phase: Running, step: Rebooting}";
@@ -59,7 +60,7 @@ fn debug_after_failure_waits_for_retry() {
         "EditDeferred"
     );
     fixture.retry("1");
-    assert_eq!(fixture.reconcile(), "delete, create");
+    assert_eq!(fixture.reconcile(), "delete rollback, delete, create");
     assert!(fixture.node_op.unwrap().spec.command[3].contains(r#""debug":true"#));
 }
 
@@ -107,8 +108,8 @@ fn correction_restarts_only_failure_before_command() {
             ("a: {phase: Failed, state: NotStarted}", "delete, create"),
             (UNVERIFIED, ""),
         ] {
-            let mut fixture = finished("image: i", FAILED, nodes);
-            fixture.edit(&format!("image: i\n{field}"));
+            let mut fixture = finished(OFF, FAILED, nodes);
+            fixture.edit(&format!("{OFF}\n{field}"));
             assert_eq!(fixture.reconcile(), requests, "{field} {nodes}");
         }
     }
@@ -137,17 +138,17 @@ fn held_edit_starts_no_further_node() {
 
 #[test]
 fn failure_outlasts_revert_and_node_op_deletion() {
-    let mut reverted = Fixture::with_status("image: i", RUNNING, REBOOTING);
-    reverted.edit("image: i\ndebug: true");
+    let mut reverted = Fixture::with_status(OFF, RUNNING, REBOOTING);
+    reverted.edit(&format!("{OFF}\ndebug: true"));
     reverted.reconcile();
-    reverted.edit("image: i");
+    reverted.edit(OFF);
     reverted.report(REPLACED, UNVERIFIED);
-    let mut deleted = finished("image: i", FAILED, UNVERIFIED);
+    let mut deleted = finished(OFF, FAILED, UNVERIFIED);
     deleted.node_op = None;
-    deleted.edit("image: i\ndebug: true");
-    for mut fixture in [reverted, deleted] {
+    deleted.edit(&format!("{OFF}\ndebug: true"));
+    for fixture in [&mut reverted, &mut deleted] {
         assert_eq!(fixture.reconcile(), "");
-        assert_awaits_retry(&fixture);
+        assert_awaits_retry(fixture);
         assert_eq!(fixture.status().history[0].result, UpgradeResult::Failed);
     }
 }
@@ -168,4 +169,26 @@ fn failed_recovery_holds_edit() {
         assert_awaits_retry(&fixture);
         assert_eq!(fixture.state(), ["RecoveryFailed", "Stalled"]);
     }
+}
+
+#[test]
+fn degraded_cluster_is_retried_without_rollback() {
+    let spec = "image: i\nrollbackOnFailure: true";
+    let degraded = ["Failed", "ClusterDegraded"];
+    let nodes = "a: {phase: Completed, rebootStatus: completed}";
+    let mut fixture = Fixture::with_status(spec, degraded, nodes);
+    let baseline = json!({"time": at(0), "lastReadyTime": at(0), "templates": "0123abcd:1",
+        "nodes": 1, "compared": {"controlPlane": 0, "workers": 0}});
+    let down = json!({"workloadsDown": ["Deployment shop/web"]});
+    let mut rollout = down.clone();
+    rollout["baseline"] = baseline;
+    let reported = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
+    reported.rollout = serde_json::from_value(rollout).unwrap();
+    assert_eq!(fixture.reconcile(), "");
+    assert_eq!(fixture.state(), ["ClusterDegraded", "Stalled"]);
+    assert_eq!(json!(fixture.status().rollout), down);
+
+    fixture.retry("monday");
+    assert_eq!(fixture.reconcile(), "delete, create");
+    assert_eq!(json!(fixture.status().rollout), down);
 }

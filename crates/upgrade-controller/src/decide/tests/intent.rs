@@ -71,7 +71,7 @@ fn failure_after_command_needs_retry_or_new_image() {
 fn retry_does_not_accept_later_failure() {
     let known = "b: {phase: Failed, reason: VerifyFailed, state: Unverified}";
     let nodes = format!("a: {{phase: Running}}, {known}");
-    let mut fixture = Fixture::with_status("image: i", RUNNING, &nodes);
+    let mut fixture = Fixture::with_status(rollback::OFF, RUNNING, &nodes);
     fixture.retry("1");
     assert_eq!(fixture.reconcile(), "replaced");
     fixture.report(REPLACED, &format!("{DOWN}, {known}"));
@@ -479,5 +479,27 @@ mod retry_of_completed_upgrade {
             record(fixture.upgrade.status.as_mut().unwrap());
             assert_eq!(excluded_by_retry(&mut fixture, "1"), "a");
         }
+    }
+}
+
+#[test]
+fn fallback_after_end_fails_upgrade() {
+    let fell_back = "a: {phase: Failed, reason: VerifyFailed, state: Unverified, report: FellBack}";
+    // The rollback makes the fallback permanent, and the upgrade ends only afterward.
+    for (spec, phase, requests) in [
+        ("image: os:v2", UpgradePhase::Running, "create rollback"),
+        (
+            "{image: os:v2, rollbackOnFailure: false}",
+            UpgradePhase::Failed,
+            "",
+        ),
+    ] {
+        let mut fixture = finished(spec, COMPLETED, "a: {phase: Completed}");
+        fixture.report(FAILED, fell_back);
+        assert_eq!(fixture.reconcile(), requests);
+        let status = fixture.upgrade.status.unwrap();
+        assert_eq!(status.phase, Some(phase));
+        assert!(status.node_statuses["a"].has_fallen_back());
+        assert_eq!(status.history[0].result, UpgradeResult::Failed);
     }
 }

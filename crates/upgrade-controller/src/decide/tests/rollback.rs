@@ -4,7 +4,9 @@ use api_types::nodeop::{NodeOpSpec, NodeReason, should_retry};
 
 use super::*;
 
-pub(super) const SPEC: &str = "image: i\nrollbackOnFailure: true";
+pub(super) const SPEC: &str = "image: i";
+pub(super) const OFF: &str = "image: i\nrollbackOnFailure: false";
+const ON: &str = "image: i\nrollbackOnFailure: true";
 /// Node `a` has the image and works. Node `b` has booted it and failed.
 pub(super) const B_FAILED: &str = "a: {phase: Completed}, b: {phase: Failed, \
     reason: DaemonSetNotReady, state: Unverified, rebootStatus: completed, cordon: Operation, \
@@ -25,7 +27,7 @@ impl Fixture {
         self.status().rollback.as_ref().unwrap().nodes[node].reason
     }
 
-    fn message(&self) -> &str {
+    pub(super) fn message(&self) -> &str {
         self.status().message.as_deref().unwrap()
     }
 }
@@ -46,10 +48,39 @@ pub(super) fn started(spec: &str) -> Fixture {
 }
 
 #[test]
-fn field_is_off_by_default() {
-    let mut fixture = failed("image: i", B_FAILED);
+fn default_follows_stop_at_first_failure() {
+    for (field, expected) in [
+        ("", "create rollback"),
+        ("stopOnFailure: true", "create rollback"),
+        ("maxFailures: 0", "create rollback"),
+        ("stopOnFailure: false", ""),
+        ("maxFailures: 1", ""),
+        ("maxFailures: 1%", ""),
+        ("rollbackOnFailure: false", ""),
+    ] {
+        let mut fixture = failed(&format!("image: i\n{field}"), B_FAILED);
+        assert_eq!(fixture.reconcile(), expected, "{field}");
+    }
+}
+
+#[test]
+fn default_leaves_earlier_failure_alone() {
+    for spec in [OFF, "image: i\nstopOnFailure: false"] {
+        let mut fixture = failed(spec, B_FAILED);
+        fixture.reconcile();
+        fixture.edit(SPEC);
+        assert_eq!(fixture.reconcile(), "");
+        assert_eq!(fixture.status().rollback, None);
+    }
+}
+
+#[test]
+fn started_rollback_outlasts_its_default() {
+    let mut fixture = started(SPEC);
+    fixture.report_rollback(RUNNING, "b: {phase: Running, step: Draining}");
+    fixture.edit("image: i\nstopOnFailure: false");
     assert_eq!(fixture.reconcile(), "");
-    assert_eq!(fixture.status().rollback, None);
+    assert_eq!(fixture.state(), ["RollingBack", "Reconciling"]);
 }
 
 #[test]
@@ -94,7 +125,7 @@ fn completion_time_is_end_of_rollback() {
 fn coming_rollback_replaces_advice() {
     let nodes = format!("{B_FAILED}, c: {{phase: Running}}");
     for (spec, advice) in [
-        ("image: i", "Roll it back."),
+        (OFF, "Roll it back."),
         (
             SPEC,
             "The node is rolled back once no other node is in progress.",
@@ -132,10 +163,10 @@ fn workload_that_stays_short_is_named() {
         COMPLETED,
         &format!("b: {{phase: Completed, warnings: [{warning}]}}"),
     );
-    let expected = "b. The damage is not over. Deployment web has no Ready Pod. The image has \
-        failed on b, but a still runs it. Before the next upgrade, run \
-        `kubectl kairos rollback a`. If the workload has a problem \
-        of its own, repair it and retry. Otherwise, set spec.image";
+    let expected = "b. The damage is not over. Deployment web has no Ready Pod. a keeps the \
+        image, and the next upgrade makes it the previous one. To roll it back first, run \
+        `kubectl kairos rollback a`. If the workload has a problem of its own, repair it and \
+        retry. Otherwise, set spec.image";
     assert_eq!(fixture.state(), ["RollbackFailed", "Stalled"]);
     assert!(fixture.status().is_rolled_back("b"));
     assert!(
@@ -163,7 +194,7 @@ fn request_changes_with_image_but_not_retry() {
         let options = fixture.node_op.as_ref().unwrap().spec.command[3].clone();
         options.split_once("requestId").unwrap().1.to_owned()
     };
-    let mut fixture = failed("image: i", B_FAILED);
+    let mut fixture = failed(OFF, B_FAILED);
     fixture.reconcile();
     let first = request(&fixture);
     fixture.second = 100;
@@ -260,11 +291,11 @@ fn late_field_rolls_back_unless_obsolete() {
         (Some("shop/later".to_owned()), vec![], ""),
         (None, vec![later()], ""),
     ] {
-        let mut fixture = failed("image: i", B_FAILED);
+        let mut fixture = failed(OFF, B_FAILED);
         fixture.reconcile();
         fixture.upgrade.status.as_mut().unwrap().covered_by = covered_by;
         fixture.others = others;
-        fixture.edit(SPEC);
+        fixture.edit(ON);
         assert_eq!(fixture.reconcile(), expected);
     }
 }
@@ -299,9 +330,9 @@ fn waiting_rollback_blocks_no_other_upgrade() {
 
 #[test]
 fn held_edit_does_not_stop_rollback() {
-    let mut fixture = failed("image: i", B_FAILED);
+    let mut fixture = failed(OFF, B_FAILED);
     fixture.reconcile();
-    fixture.edit(&format!("{SPEC}\ndebug: true"));
+    fixture.edit(&format!("{ON}\ndebug: true"));
     assert_eq!(fixture.reconcile(), "create rollback");
     assert!(fixture.message().contains("waits for a retry"));
 }
@@ -310,7 +341,7 @@ fn held_edit_does_not_stop_rollback() {
 #[test]
 fn new_image_waits_for_whole_rollback() {
     let mut fixture = started(SPEC);
-    fixture.edit("image: fixed\nrollbackOnFailure: true");
+    fixture.edit("image: fixed");
     for step in ["Preflight", "Draining", "AwaitingReboot", "Verifying"] {
         let entry = format!("b: {{phase: Running, step: {step}}}");
         assert_eq!(fixture.report_rollback(RUNNING, &entry), "", "{step}");
@@ -329,7 +360,7 @@ fn new_image_waits_for_whole_rollback() {
 fn stopped_rollback_finishes_its_reboot() {
     let mut fixture = started(SPEC);
     fixture.report_rollback(RUNNING, "b: {phase: Running, step: AwaitingReboot}");
-    fixture.edit("image: fixed");
+    fixture.edit("image: fixed\nrollbackOnFailure: false");
     assert_eq!(fixture.reconcile(), "");
     assert_eq!(fixture.state(), ["Replaced", "Reconciling"]);
     let verifying = "b: {phase: Running, step: Verifying}";
@@ -360,10 +391,10 @@ fn retry_stops_rollback_that_still_drains() {
 }
 
 #[test]
-fn unset_field_stops_rollback() {
+fn false_stops_rollback() {
     let mut fixture = started(SPEC);
     fixture.report_rollback(RUNNING, "b: {phase: Running, step: Draining}");
-    fixture.edit("image: i");
+    fixture.edit(OFF);
     assert_eq!(fixture.reconcile(), "replaced rollback");
     fixture.report_rollback(REPLACED, "b: {phase: Failed, reason: Replaced}");
     assert_eq!(fixture.rollback_reason("b"), Some(NodeReason::Skipped));
@@ -398,7 +429,7 @@ fn finished_upgrade_follows_fallback() {
              fallback: {{phase: {phase}}}}}"
         )
     };
-    let mut fixture = failed("image: i", &entry("Pending", "m"));
+    let mut fixture = failed(OFF, &entry("Pending", "m"));
     fixture.reconcile();
     fixture.report(FAILED, &entry("Completed", "It has fallen back."));
     let reported = fixture.node_op.as_mut().unwrap().status.as_mut().unwrap();
@@ -418,7 +449,7 @@ fn conditions_explain_held_edit_after_fallback() {
              fallback: {{phase: {phase}}}}}"
         )
     };
-    let mut fixture = failed("image: i", &entry("Pending"));
+    let mut fixture = failed(OFF, &entry("Pending"));
     fixture.reconcile();
     fixture.edit("image: i\ndebug: true");
     fixture.reconcile();
@@ -471,7 +502,7 @@ fn pull_failure_keeps_its_advice() {
     fixture.report_rollback(COMPLETED, "b: {phase: Completed, report: RolledBack v1}");
     let advice = "Check the Pod's image and its registry, and retry.";
     assert!(fixture.message().contains(advice), "{}", fixture.message());
-    assert!(!fixture.message().contains("keeps the image"));
+    assert!(fixture.message().contains("a keeps the image. Check"));
     let message = fixture.status().node_statuses["b"]
         .message
         .as_ref()
@@ -496,7 +527,7 @@ fn late_node_changes_message_and_starts_no_rollback() {
 
 #[test]
 fn rollback_by_hand_reaches_status() {
-    let mut fixture = failed("image: i", B_FAILED);
+    let mut fixture = failed(OFF, B_FAILED);
     fixture.reconcile();
     let left = B_FAILED
         .replace("internal: {", "internal: {hasLeftImage: true, ")
@@ -544,7 +575,7 @@ fn revert_is_not_undone_for_workloads() {
 }
 
 #[test]
-fn revert_is_undone_on_unverified_node() {
+fn revert_follows_rollback_on_unverified_node() {
     let unverified = "c: {phase: Failed, reason: VerifyFailed, state: Unverified}";
     let mut fixture = failed_revert(&format!("{B_FAILED}, {unverified}"));
     assert_eq!(fixture.reconcile(), "create rollback");

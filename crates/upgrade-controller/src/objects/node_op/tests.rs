@@ -40,7 +40,7 @@ fn each_node_op_shows_its_purpose() {
     let both = upgrade("image: i\nupgradeRecovery: true");
     let only_recovery = upgrade("image: i\nupgradeRecovery: true\nupgradeActive: false");
     let recovery = recovery_node_op(&both, "i".to_owned(), Vec::new(), &settings);
-    let automatic = rollback_node_op(&both, Vec::new(), "agent");
+    let automatic = rollback_node_op(&both, 0, Vec::new(), "agent");
     let manual = rollback::spec(Vec::new(), "agent", &RollbackScope::AnyImage);
     for (node_op, purpose) in [
         (node_op(&both, &settings), Purpose::Install),
@@ -146,7 +146,8 @@ fn upgrade_of_both_systems() -> Value {
     let spec = "{image: i, imagePullSecrets: [], nodeSelector: {matchLabels: {c: d}}, \
                 excludePaths: [], allow: [], resources: {}, \
                 rebootTimeoutSeconds: 5000, stopOnFailure: true, upgradeRecovery: true, \
-                includeNewNodes: true, drainOptions: {gracePeriodSeconds: 0}}";
+                includeNewNodes: true, rollbackOnFailure: true, \
+                drainOptions: {gracePeriodSeconds: 0, deleteEmptyDirData: true}}";
     serde_json::to_value(upgrade(spec).spec).unwrap()
 }
 
@@ -260,4 +261,28 @@ fn long_name_is_kept_in_annotation() {
             .get(LABEL_NODEOPUPGRADE),
         upgrade.metadata.name.as_ref()
     );
+}
+
+#[test]
+fn only_image_of_automatic_update_keeps_minor_version() {
+    for (image, expected) in [("os:1.4.3", true), ("os:by-hand", false)] {
+        let mut upgrade = upgrade(&format!("image: {image}"));
+        let record = json!({"image": "os:1.4.3", "keepsKubernetesMinor": true});
+        upgrade.annotations_mut().insert(
+            api_types::names::ANNOTATION_AUTO_UPDATE.to_owned(),
+            record.to_string(),
+        );
+        let spec = node_op(&upgrade, &BuildSettings::default()).spec;
+        let options = options_in(&spec.preflight.unwrap().command);
+        assert_eq!(options.keeps_kubernetes_minor, expected, "{image}");
+    }
+}
+
+#[test]
+fn unreadable_record_of_automatic_updates_keeps_minor_version() {
+    let mut upgrade = upgrade("image: os:1.4.3");
+    let key = api_types::names::ANNOTATION_AUTO_UPDATE.to_owned();
+    upgrade.annotations_mut().insert(key, "{".to_owned());
+    let spec = node_op(&upgrade, &BuildSettings::default()).spec;
+    assert!(options_in(&spec.preflight.unwrap().command).keeps_kubernetes_minor);
 }
