@@ -41,6 +41,12 @@ spec:
       - key: node.kubernetes.io/unschedulable
         operator: Exists
       affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              - key: node-role.kubernetes.io/control-plane
+                operator: Exists
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
           - podAffinityTerm:
@@ -60,8 +66,9 @@ spec:
         image: artifact-controller:0.1.0
         imagePullPolicy: IfNotPresent
         args:
-        - --log-format=json
+        - "--log-format=json"
         - "--log-level=info"
+        - "--upload-check-address=0.0.0.0:8081"
         - "--auroraboot-image=quay.io/kairos/auroraboot:v4.7.0"
         - "--buildah-image=quay.io/containers/buildah:v1.43.1"
         - "--kairos-init-image=quay.io/kairos/kairos-init:v4.7.0"

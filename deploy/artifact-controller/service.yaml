@@ -16,3 +16,6 @@ spec:
   - name: metrics
     port: 8080
     targetPort: admin
+  # The nginx file server asks here whether a client is a running exporter.
+  - name: upload-check
+    port: 8081

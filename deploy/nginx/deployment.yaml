@@ -39,7 +39,27 @@ spec:
             echo "user 101 cannot write to the volume; on its host, run chown 101:101 DIRECTORY" >&2
             exit 1
           fi
+          password=/usr/share/nginx/html/.password
+          test -s $password || (umask 077; head -c 18 /dev/urandom | base64 | tr +/ ab > $password)
+          test -s $password || exit 1
+          echo "kairos:{PLAIN}$(cat $password)" > /tmp/users
+          # nginx reads neither the name server nor the cluster's domain from this file.
+          while read -r key values; do
+            for value in $values; do
+              case $key:$value in
+              nameserver:*:*) servers="$servers [$value]" ;;
+              nameserver:*) servers="$servers $value" ;;
+              search:svc.*) domain=$value ;;
+              esac
+            done
+          done < /etc/resolv.conf
+          echo "resolver $servers; set \$controller artifact-controller.$OPERATOR_NAMESPACE.${domain:-svc.cluster.local};" > /tmp/cluster.conf
+          rm -f /tmp/upload.sock
           exec nginx -c /etc/kairos-operator-nginx/nginx.conf -g 'daemon off;'
+        env:
+        # The namespace of the artifact-controller, which says who may upload.
+        - name: OPERATOR_NAMESPACE
+          value: kairos-operator
         terminationMessagePolicy: FallbackToLogsOnError
         ports:
         - name: http

@@ -1,5 +1,5 @@
-# A file server for exporters: `kubectl apply -k deploy/nginx -n NAMESPACE`. It needs no password:
-# any Pod in the cluster can replace its files, and anyone who reaches a node can read them.
+# A file server for exporters: `kubectl apply -k deploy/nginx -n NAMESPACE`. Only exporters may upload,
+# and a file that can contain a secret needs a password. See docs/osartifacts.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,16 +1,16 @@
 //! The command line. Without a subcommand it runs the controller; `render` renders a template.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use api_types::names::LEASES_OF_GO_OPERATOR;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Parser, Subcommand};
 use k8s_openapi::api::core::v1::{Affinity, ResourceRequirements, Toleration};
+use kairos_host::version::Version;
 use operator_runtime::args::RuntimeArgs;
 use operator_runtime::namespaces::Namespaces;
 use serde::de::DeserializeOwned;
-
-use crate::syntax::is_version;
 
 /// Builds OSArtifacts: bootable images from container images.
 #[derive(Clone, Debug, Parser)]
@@ -53,6 +53,11 @@ pub struct ControllerArgs {
     /// Namespaces that the controller works in.
     #[command(flatten)]
     pub namespaces: Namespaces,
+
+    /// Address on which the nginx file server asks whether a client is a running exporter. If not
+    /// set: the file server accepts no upload.
+    #[arg(long, value_name = "ADDRESS")]
+    pub upload_check_address: Option<SocketAddr>,
 
     /// Flags that configure the Pods and Jobs of a build.
     #[command(flatten)]
@@ -181,7 +186,7 @@ impl Settings {
 }
 
 fn version(text: &str) -> Result<String, &'static str> {
-    let version = is_version(text).then(|| text.to_owned());
+    let version = Version(text).is_well_formed().then(|| text.to_owned());
     version.ok_or("write a semantic version such as v3.6.0")
 }
 

@@ -9,6 +9,7 @@ mod decide;
 mod objects;
 pub(crate) mod reconcile;
 mod state;
+mod upload_check;
 
 use std::sync::Arc;
 
@@ -35,8 +36,12 @@ use reconcile::reconcile;
 ///
 /// # Errors
 ///
-/// Never fails, because failed requests are retried. The result is what the runtime expects.
+/// Fails if the address of the upload check is taken. Failed requests are retried.
 pub async fn run(runtime: Runtime, args: ControllerArgs) -> anyhow::Result<()> {
+    // A standby answers too, because the Service sends requests to every replica.
+    if let Some(address) = args.upload_check_address {
+        upload_check::start(address, runtime.requests.clone()).await?;
+    }
     let client = runtime.requests.client_without_retry();
     let metrics = runtime.metrics.register(Metrics::register);
     // The watch starts when the controller runs. Its store supplies the metrics.

@@ -7,7 +7,9 @@
 pub(crate) mod formats;
 pub(crate) mod generated;
 pub(crate) mod paths;
+pub(crate) mod release;
 pub(crate) mod run_option;
+mod secrets;
 pub(crate) mod step_name;
 pub(crate) mod steps;
 pub(crate) mod tools;
@@ -20,12 +22,14 @@ use api_types::osartifact::{
     Architecture, ArtifactsSpec, BuildOptions, BuildSecret, ImageSpec, NO_FORMAT, NO_SOURCE,
     OSArtifact, OSArtifactSpec, OciSpec, SecretKeySelector,
 };
+use kairos_host::version::Version;
 use kube::ResourceExt as _;
+use operator_runtime::names::is_image_reference;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::args::Settings;
-use crate::syntax::{in_release_text, is_reference, is_version, is_word, mebibytes};
+use crate::syntax::{is_word, mebibytes};
 use formats::{Format, PlannedFile, output_steps};
 use step_name::StepName;
 
@@ -35,6 +39,8 @@ pub(crate) const KEYS_VOLUME: &str = "kairos-build-keys";
 const DOCKER_CONFIG_KEY: &str = ".dockerconfigjson";
 /// The version that stands for the controller's default.
 const LATEST: &str = "latest";
+/// Maximum size of the plan. Linux allows 128 KiB for an environment variable with its name.
+const MAX_PLAN_BYTES: usize = (128 << 10) - 32;
 /// The model of machines that are not a specific board.
 const GENERIC: &str = "generic";
 
@@ -195,11 +201,13 @@ impl Plan {
     /// Returns the files that the build produces, in the order of the status.
     pub(crate) fn output_files(&self) -> Vec<PlannedFile> {
         let mut files = Vec::new();
-        for row in self.formats.iter().map(|format| format.row()) {
+        for format in &self.formats {
+            let row = format.row();
             let name = self.names.get(row.kind).unwrap_or(&self.artifact);
             files.extend(row.files.iter().map(|output| PlannedFile {
                 name: format!("{name}{}", output.suffix),
                 kind: row.kind,
+                is_public: self.is_public(*format),
                 output,
             }));
         }
@@ -225,13 +233,12 @@ impl Plan {
         self.files.rootfs_volume.as_ref().or(storage)
     }
 
-    /// Returns `true` if the step's errors may quote values from a Secret, because buildah quotes
-    /// the instruction that failed. Redaction misses a value that the template has transformed, so
-    /// such an instruction must stay out of the status.
-    pub(crate) fn may_quote_secrets(&self, step: StepName) -> bool {
-        let dockerfile = self.dockerfile.as_ref();
-        dockerfile.is_some_and(|dockerfile| dockerfile.template_values_from.is_some())
-            && matches!(step, StepName::BuildImage | StepName::ConvertImage)
+    /// Returns the value of the variable from which the worker reads the plan. `$` is escaped in
+    /// the JSON, because Kubernetes would expand `$$` and `$(NAME)`.
+    pub(crate) fn to_variable(&self) -> String {
+        // Serialization of a plan cannot fail.
+        let text = serde_json::to_string(self).unwrap_or_default();
+        text.replace('$', "\\u0024")
     }
 
     /// Returns the name of the architecture, if the spec names one.
@@ -352,6 +359,18 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
             .map(|file| file.file.trim_end_matches('/').to_owned())
             .collect(),
     };
+    validate(&plan)?;
+    Ok(plan)
+}
+
+/// Checks what only the complete plan shows.
+fn validate(plan: &Plan) -> Result<(), InvalidSpec> {
+    if plan.to_variable().len() > MAX_PLAN_BYTES {
+        return invalid(
+            "The spec passes the limit of 128 KiB. Move a large Dockerfile or large template \
+             values into a Secret, and other files into a volume.",
+        );
+    }
     let mut known = BTreeSet::new();
     match plan
         .output_files()
@@ -362,7 +381,7 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         Some(name) => invalid(format!(
             "Two files have the name {name}. Set different names in nameOverride."
         )),
-        None => Ok(plan),
+        None => Ok(()),
     }
 }
 
@@ -524,7 +543,7 @@ fn validate_exporters(spec: &OSArtifactSpec, settings: &Settings) -> Result<(), 
 
 fn reference(field: &str, text: &str) -> Result<String, InvalidSpec> {
     let text = text.trim();
-    if is_reference(text) {
+    if is_image_reference(text) {
         return Ok(text.to_owned());
     }
     invalid(format!(
@@ -548,14 +567,8 @@ fn built_name(image: &ImageSpec) -> Result<Option<String>, InvalidSpec> {
 /// Returns the name of a built image with its tag.
 fn archive_name(name: String) -> Result<String, InvalidSpec> {
     let image = ImageReference::new(&name);
-    let path = name.split_once('/').map_or(&*name, |(_, path)| path);
-    let has_upper_case = path
-        .chars()
-        .take_while(|character| *character != ':')
-        .any(|letter| letter.is_ascii_uppercase());
     // buildah would reject such a name only when the image is complete.
-    let is_valid = image.digest().is_none() && !has_upper_case;
-    if !is_reference(&name) || !is_valid {
+    if !is_image_reference(&name) || image.digest().is_some() {
         return invalid(format!(
             "{name:?} cannot be the name of a built image. Write, for example, \
              registry.example.com/team/image:v1, with lower-case letters before the tag."
@@ -590,17 +603,15 @@ fn conversion(
         );
     }
     if !is_given || options.version == LATEST {
-        let from_release = files.kairos_release.as_ref().and_then(|text| {
-            let word = || Some(text.trim().to_owned()).filter(|text| !text.contains('='));
-            in_release_text(text, "KAIROS_VERSION").or_else(word)
-        });
+        let changes = release::kairos_release(files)?.unwrap_or_default();
         // kairos-init needs a semantic version. If `kairosRelease` names any other version, the
         // conversion uses the default, and the step `customize` overwrites it.
-        options.version = from_release
-            .filter(|version| is_version(version))
-            .unwrap_or_else(|| settings.default_version.clone());
+        options.version = changes
+            .get("KAIROS_VERSION")
+            .filter(|version| Version(version).is_well_formed())
+            .map_or_else(|| settings.default_version.clone(), str::to_owned);
     }
-    if !is_version(&options.version) {
+    if !Version(&options.version).is_well_formed() {
         return invalid(format!(
             "The Kairos version {:?} is not a semantic version. Write, for example, \"v3.6.0\".",
             options.version
@@ -663,7 +674,7 @@ fn validate_kubernetes_version(options: &BuildOptions) -> Result<(), InvalidSpec
             );
         }
     };
-    if version.contains(suffix) || !is_version(version) {
+    if version.contains(suffix) || !Version(version).is_well_formed() {
         return Ok(());
     }
     let numbers = version.split(['+', '-']).next().unwrap_or_default();
@@ -675,20 +686,8 @@ fn validate_kubernetes_version(options: &BuildOptions) -> Result<(), InvalidSpec
 
 /// Validates the strings that later become arguments or lines of files.
 fn validate_strings(files: &mut ArtifactsSpec) -> Result<(), InvalidSpec> {
-    for (field, text) in [
-        ("osRelease", &files.os_release),
-        ("kairosRelease", &files.kairos_release),
-    ] {
-        if let Some(text) = text
-            && !text.contains('=')
-            && !is_word(text.trim())
-        {
-            return invalid(format!(
-                "{field} is neither lines of KEY=value nor one word. Write lines, or one word of \
-                 letters, digits and . _ + -"
-            ));
-        }
-    }
+    release::os_release(files)?;
+    release::kairos_release(files)?;
     for bundle in files.bundles.iter_mut().flatten() {
         *bundle = reference("bundles", bundle)?;
     }
@@ -714,8 +713,8 @@ fn disk_settings(artifact: &OSArtifact, size: Option<&str>) -> Result<Vec<String
     if let Some(size) = size {
         let Some(mebibytes) = mebibytes(size) else {
             return invalid(format!(
-                "diskSize {size:?} is not a size from 1Mi to 64Ti. Write a whole number with M, \
-                 G, T, Mi, Gi or Ti, for example \"16Gi\"."
+                "diskSize {size:?} is not a size from 1Mi to 64Ti. Write a number with M, G, T, \
+                 Mi, Gi or Ti, for example \"16Gi\"."
             ));
         };
         settings.push(format!("size={mebibytes}"));

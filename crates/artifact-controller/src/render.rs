@@ -1,10 +1,11 @@
 //! Renders a template file with values from a YAML file, for the subcommand `render`.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::File;
+use std::io::Read as _;
 use std::path::Path;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
 
 use crate::worker::template;
@@ -18,19 +19,32 @@ use crate::worker::template;
 /// or rendered.
 pub fn print_file(dockerfile: &Path, values: Option<&Path>) -> anyhow::Result<()> {
     let values = values.map(read_values).transpose()?.unwrap_or_default();
-    let source = fs::read_to_string(dockerfile)
-        .with_context(|| format!("failed to read {}", dockerfile.display()))?;
+    let source = read_text(dockerfile)?.replace("\r\n", "\n");
     let rendered = template::render(&source, &values)?;
     print!("{}", rendered.text);
-    if let Some(warning) = rendered.warning("the file of --values") {
+    for warning in rendered.warnings("the file of --values") {
         eprintln!("warning: {warning}");
     }
     Ok(())
 }
 
+/// Reads a file that would fit into a Secret.
+fn read_text(path: &Path) -> anyhow::Result<String> {
+    let read = || {
+        let mut bytes = Vec::new();
+        let limit = template::MAX_INPUT_BYTES;
+        File::open(path)?
+            .take(limit as u64 + 1)
+            .read_to_end(&mut bytes)?;
+        ensure!(bytes.len() <= limit, "it is larger than {limit} bytes");
+        Ok(api_types::text::decode(&bytes)?)
+    };
+    read().with_context(|| format!("failed to read {}", path.display()))
+}
+
 fn read_values(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let file = path.display();
-    let text = fs::read_to_string(path).with_context(|| format!("failed to read {file}"))?;
+    let text = read_text(path)?;
     let values: Option<BTreeMap<String, Value>> =
         serde_saphyr::from_str(&text).with_context(|| {
             format!(

@@ -236,7 +236,10 @@ fn serve(objects: &mut Objects, events: &[Value], call: &Call) -> Reply {
     if call.method == "GET" && kind == "events" {
         return Reply::Json(200, json!({"metadata": {}, "items": events}));
     }
-    if call.method == "GET" && ["pods", "jobs"].contains(&kind) {
+    if call.method == "GET"
+        && ["pods", "jobs"].contains(&kind)
+        && call.path.contains("/namespaces/")
+    {
         let prefix = format!("{}/", call.path);
         let items: Vec<&Value> = objects
             .objects

@@ -145,6 +145,7 @@ buildah:
         --isolation: [chroot, rootless, oci]
         --format: [oci, docker]
         --layers: bool
+        --omit-history: bool
         --squash: bool
         --file: text
         -f: text

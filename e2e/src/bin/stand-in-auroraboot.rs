@@ -153,7 +153,12 @@ fn cloud_config(call: &Checked) -> anyhow::Result<Option<String>> {
     };
     let text = fs::read_to_string(path).with_context(|| format!("file '{path}' not found"))?;
     ensure!(!text.trim().is_empty(), "the cloud config is empty");
-    Ok(Some(text))
+    let literals: Vec<&str> = text.split(r#"[[[ "[[[" ]]]"#).collect();
+    ensure!(
+        literals.iter().all(|text| !text.contains("[[[")),
+        "AuroraBoot would render the cloud config as a template"
+    );
+    Ok(Some(literals.join("[[[")))
 }
 
 fn build_iso(call: &Checked) -> anyhow::Result<()> {
@@ -169,6 +174,17 @@ fn build_iso(call: &Checked) -> anyhow::Result<()> {
     let name = flag(call, "--override-name").unwrap_or("kairos");
     let tree = output.join("tree");
     fs::create_dir_all(tree.join("boot/grub2"))?;
+    let overlaid = tempfile::tempdir()?;
+    let root = match flag(call, "--overlay-rootfs") {
+        Some(overlay) => {
+            let copy = overlaid.path().join("root").display().to_string();
+            for source in [&*root.to_string_lossy(), overlay] {
+                run("cp", ["--archive", &format!("{source}/."), &copy])?;
+            }
+            PathBuf::from(copy)
+        }
+        None => root,
+    };
     let squashed = run(
         "mksquashfs",
         [

@@ -11,7 +11,7 @@ mod wait;
 
 use api_types::conditions::types;
 use api_types::osartifact::{
-    ArtifactPhase, BuildReason, ExporterPhase, ExporterStatus, OSArtifactStatus, WarningReason,
+    ArtifactPhase, BuildReason, ExporterPhase, ExporterStatus, OSArtifactStatus,
 };
 use operator_runtime::conditions;
 
@@ -20,7 +20,7 @@ use super::objects::exporter::run_hash;
 use super::state::observed::Observed;
 use super::state::status;
 use crate::args::Settings;
-use crate::plan::{Form, InvalidSpec, Plan, plan};
+use crate::plan::{InvalidSpec, Plan, plan};
 pub(crate) use decision::{Action, Activity, Decision};
 use wait::Wait;
 
@@ -162,11 +162,6 @@ fn start_build<'a>(
         ..OSArtifactStatus::default()
     };
     pvc::warn_if_not_updated(decision, observed, plan);
-    status::set_warnings(
-        &mut decision.status,
-        WarningReason::DefaultPassword,
-        password_warning(plan),
-    );
     decision.activity = Activity::Waiting;
 
     delete_previous_build(decision, observed);
@@ -185,19 +180,6 @@ fn start_build<'a>(
     decision.status.builder_pod = Some(name);
     decision.status.retry = retry;
     decision.set_phase(ArtifactPhase::Pending, BuildReason::Pending, &message);
-}
-
-fn password_warning(plan: &Plan) -> Option<String> {
-    let field = match plan.form {
-        Form::Nested => "artifacts.cloudConfigRef",
-        Form::Legacy => "cloudConfigRef",
-    };
-    (plan.builds_disk() && plan.files.cloud_config_ref.is_none()).then(|| {
-        format!(
-            "The disk images have the user kairos with the default password kairos. Set {field} to \
-             a cloud config with your own users."
-        )
-    })
 }
 
 fn delete_previous_build<'a>(decision: &mut Decision<'a>, observed: &'a Observed<'_>) {

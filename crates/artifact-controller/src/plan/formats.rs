@@ -181,6 +181,8 @@ pub(crate) struct PlannedFile {
     pub(crate) name: String,
     /// Its kind, as in [`Row`].
     pub(crate) kind: &'static str,
+    /// Whether it can contain nothing from a Secret or a volume.
+    pub(crate) is_public: bool,
     /// Its entry in the table.
     pub(crate) output: &'static OutputFile,
 }

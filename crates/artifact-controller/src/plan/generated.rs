@@ -4,9 +4,10 @@ use anyhow::{Result, anyhow};
 use api_types::osartifact::BuildOptions;
 use minijinja::value::{Value, ValueKind};
 use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior, context};
+use operator_runtime::names::is_image_reference;
 
 use super::tools::kairos_init::{self, BINARY};
-use crate::syntax::{is_reference, is_word, with_registry};
+use crate::syntax::{is_word, with_registry};
 
 const CONVERT: &str = include_str!("generated/convert.dockerfile.j2");
 const KAIROS_INIT: &str = include_str!("generated/kairos-init.dockerfile.j2");
@@ -84,7 +85,7 @@ fn escape(value: &Value) -> Result<String, Error> {
             .map_err(|error| Error::new(ErrorKind::BadSerialization, error.to_string()));
     }
     match value.as_str() {
-        Some(word) if is_word(word) || is_reference(word.trim_start_matches('/')) => {
+        Some(word) if is_word(word) || is_image_reference(word.trim_start_matches('/')) => {
             Ok(word.to_owned())
         }
         _ => Err(Error::new(

@@ -46,12 +46,19 @@ pub(crate) const STORAGE: &str = "/build/storage";
 pub(crate) const RUN_STORAGE: &str = "/build/storage-run";
 /// Files to add to the ISO.
 pub(crate) const ISO_OVERLAY: &str = "/build/scratch/overlay-iso";
+/// Files to add to the live system of an ISO that has a cloud config.
+pub(crate) const LIVE_OVERLAY: &str = "/build/scratch/overlay-live";
+/// Lines that our wrapper of xorriso appends to the boot menu of the ISO.
+pub(crate) const GRUB_SETTINGS: &str = "/build/grub-settings.cfg";
 /// The directory in which the ISO is built.
 pub(crate) const ISO: &str = "/build/scratch/iso";
 /// Name of the ISO in [`ISO`], without its extension.
 pub(crate) const ISO_NAME: &str = "installer";
 /// The ISO as AuroraBoot builds it.
 pub(crate) const ISO_FILE: &str = "/build/scratch/iso/installer.iso";
+/// Like [`ISO`] and [`ISO_FILE`], for an ISO from which only the files for network boot are taken.
+pub(crate) const PLAIN_ISO: &str = "/build/scratch/plain-iso";
+pub(crate) const PLAIN_ISO_FILE: &str = "/build/scratch/plain-iso/installer.iso";
 /// Files for network boot, as AuroraBoot writes them.
 pub(crate) const NETBOOT: &str = "/build/scratch/netboot";
 /// Prefix of the names of these files.
@@ -77,6 +84,8 @@ pub(crate) const TMP: &str = "/build/scratch/tmp";
 /// The cloud config as a plain file. A mounted Secret contains symlinks, which tools would copy as
 /// such.
 pub(crate) const CLOUD_CONFIG: &str = "/build/cloud-config.yaml";
+/// The same or the default cloud config, escaped for AuroraBoot, which renders it as a template.
+pub(crate) const CLOUD_CONFIG_TEMPLATE: &str = "/build/cloud-config.template";
 
 /// Directory with the merged registry credentials, in memory.
 pub(crate) const REGISTRY_AUTH: &str = "/registry-auth";

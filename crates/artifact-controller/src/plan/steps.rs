@@ -5,6 +5,7 @@ use api_types::osartifact::OciSpec;
 use super::formats::{Format, output_steps};
 use super::run_option::RunOption;
 use super::step_name::StepName;
+use super::tools::auroraboot::Overlays;
 use super::tools::command_line::{Argv, CommandLine, Pull};
 use super::tools::{auroraboot, buildah};
 use super::{Plan, Source, paths};
@@ -134,8 +135,17 @@ impl Plan {
         } else {
             paths::EMPTY_CONTEXT
         };
+        // The history of an image shows each instruction to everyone who can pull the image.
+        let omits_history = self.has_secret_instructions();
         let commands = vec![
-            buildah::build(dockerfile, context, LOCAL_TAG, inputs, &self.pull()),
+            buildah::build(
+                dockerfile,
+                context,
+                LOCAL_TAG,
+                inputs,
+                omits_history,
+                &self.pull(),
+            ),
             buildah::archive(LOCAL_TAG, file, self.archive_name()),
         ];
         let mut step = step(name, conditions, commands);
@@ -255,35 +265,49 @@ impl Plan {
     /// Returns a step that creates files from the root file system.
     fn output(&self, name: StepName) -> Step {
         let files = &self.files;
-        let cloud_config = files.cloud_config_ref.as_ref().map(|_| paths::CLOUD_CONFIG);
-        // AuroraBoot writes the cloud config into its log. This also applies to steps without
-        // `--cloud-config`, which get the cloud config in an overlay or in the ISO.
-        let mut options: Vec<RunOption> = cloud_config.map(RunOption::Hide).into_iter().collect();
+        let has_config = files.cloud_config_ref.is_some();
+        let mut options = Vec::new();
+        if has_config {
+            // AuroraBoot writes the cloud config into its log. This also applies to steps without
+            // `--cloud-config`, which get the cloud config in an overlay.
+            options.push(RunOption::Hide(paths::CLOUD_CONFIG));
+        }
         let commands = match name {
             StepName::BuildIso => {
                 let has_overlay = files.overlay_iso_volume.is_some() || files.grub_config.is_some();
-                let overlay = has_overlay.then_some(paths::ISO_OVERLAY);
-                if has_overlay {
+                let overlays = Overlays {
+                    iso: has_overlay.then_some(paths::ISO_OVERLAY),
+                    root: if files.iso { self.live_overlay() } else { None },
+                };
+                if has_overlay || overlays.root.is_some() {
                     options.push(RunOption::IsoOverlay);
                 }
-                vec![auroraboot::build_iso(cloud_config, overlay, self.arch())]
+                let config = has_config.then_some(paths::CLOUD_CONFIG_TEMPLATE);
+                vec![auroraboot::build_iso(
+                    paths::ISO,
+                    config,
+                    overlays,
+                    self.arch(),
+                )]
             }
             StepName::BuildCloudImage => {
                 options.push(RunOption::LoopDevices);
-                vec![auroraboot::disk(
-                    &self.disk_settings,
-                    cloud_config,
-                    self.arch(),
-                )]
+                vec![auroraboot::disk(&self.disk_settings, self.arch())]
             }
             StepName::BuildUki => {
                 let signed = |format: &Format| match format {
                     Format::UkiIso => {
-                        let overlay = Some(paths::UKI_OVERLAY);
-                        Some(auroraboot::uki("iso", paths::UKI, overlay))
+                        let overlays = Overlays {
+                            iso: Some(paths::UKI_OVERLAY),
+                            root: self.live_overlay(),
+                        };
+                        Some(auroraboot::uki("iso", paths::UKI, overlays))
                     }
-                    Format::UkiContainer => Some(auroraboot::uki("container", paths::UKI, None)),
-
+                    Format::UkiContainer => Some(auroraboot::uki(
+                        "container",
+                        paths::UKI,
+                        Overlays::default(),
+                    )),
                     _ => None,
                 };
                 let has_iso = self.formats.contains(&Format::UkiIso);
@@ -292,12 +316,22 @@ impl Plan {
                     .then(|| worker_command("signed-iso-overlay"))
                     .into_iter()
                     .chain(self.formats.iter().filter_map(signed))
-                    .chain(has_efi.then(|| auroraboot::uki("uki", paths::UKI_EFI, None)))
+                    .chain(
+                        has_efi
+                            .then(|| auroraboot::uki("uki", paths::UKI_EFI, Overlays::default())),
+                    )
                     .collect()
             }
-            _ => {
-                vec![auroraboot::netboot()]
+            // The system on this build's ISO has SSH keys from the cloud config. The files for
+            // network boot must not, because machines download them without a password.
+            _ if has_config && files.iso => {
+                options.push(RunOption::Discard(paths::PLAIN_ISO));
+                vec![
+                    auroraboot::build_iso(paths::PLAIN_ISO, None, Overlays::default(), self.arch()),
+                    auroraboot::netboot(paths::PLAIN_ISO_FILE),
+                ]
             }
+            _ => vec![auroraboot::netboot(paths::ISO_FILE)],
         };
         step(name, &options, commands)
     }

@@ -207,14 +207,14 @@ fn validation_errors_suggest_fix() {
             "lower-case letters",
         ),
         (
-            "{imageName: a, cloudImage: true, diskSize: 16g}",
+            "{imageName: a, cloudImage: true, diskSize: 16k}",
             "for example \"16Gi\"",
         ),
         (
             "{image: {buildOptions: {version: stable, baseImage: a}}}",
             "for example, \"v3.6.0\"",
         ),
-        ("{imageName: a, osRelease: 'two expected'}", "nor one word"),
+        ("{imageName: a, osRelease: 'two expected'}", "or one word"),
         (
             "{imageName: a, bundles: ['a b']}",
             "is not an image reference",

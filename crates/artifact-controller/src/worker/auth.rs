@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use serde_json::{Map, Value, json};
 
-use super::fs::with_path;
+use super::fs::{read_text, with_path};
 
 /// The only key under which AuroraBoot finds credentials for Docker Hub. buildah accepts it too.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
@@ -22,9 +22,9 @@ pub(super) fn merge(directory: &Path, secrets: &[String], target: &Path) -> Resu
             missing.push(name.clone());
             continue;
         }
-        let text = with_path("read", &path, std::fs::read(&path))?;
+        let text = read_text(&path, &format!("the pull Secret {name:?}"))?;
         // The parser's error would show parts of the content.
-        let mut content: Value = serde_json::from_slice(&text).unwrap_or_default();
+        let mut content: Value = serde_json::from_str(&text).unwrap_or_default();
         let Some(Value::Object(registries)) = content.get_mut("auths").map(Value::take) else {
             bail!(
                 "the pull Secret {name:?} is not in Docker's format. Create it with `kubectl \
@@ -74,6 +74,7 @@ mod tests {
     fn first_pull_secret_wins() {
         let first = r#"{"auths": {"a": {"auth": "1"}}, "credHelpers": {}}"#;
         let second = r#"{"auths": {"a": {"auth": "2"}, "docker.io": {"auth": "3"}}}"#;
+        let second = &format!("\u{feff}{second}\r\n");
         let (missing, merged) = merged(&[first, second, ""]).unwrap();
         assert_eq!(missing, ["three"]);
         let expected = json!({"auths": {"a": {"auth": "1"}, DOCKER_HUB: {"auth": "3"}}});

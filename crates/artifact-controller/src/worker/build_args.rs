@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::dockerfile::Dockerfile;
 use super::report::{list_names, suspicious};
 use crate::plan::{Form, Plan, Source, generated};
 
@@ -61,19 +62,9 @@ fn missing_args_warning(plan: &Plan, missing: &BTreeSet<String>) -> Option<Strin
 
 /// Returns a warning if an `ARG` before the first `FROM` has no value. buildah does not warn of
 /// these, and fails with "invalid reference format" if a `FROM` needs one.
-pub(super) fn global_args_warning(plan: &Plan, dockerfile: &str) -> Option<String> {
-    let dockerfile = dockerfile.replace("\\\n", " ");
+pub(super) fn global_args_warning(plan: &Plan, dockerfile: &Dockerfile<'_>) -> Option<String> {
     let missing = dockerfile
-        .lines()
-        .filter_map(|line| line.trim_start().split_once([' ', '\t']))
-        .take_while(|(instruction, _)| !instruction.eq_ignore_ascii_case("FROM"))
-        .filter(|(instruction, _)| instruction.eq_ignore_ascii_case("ARG"))
-        // The words after a `=` may be part of a quoted value, which may come from a Secret.
-        .flat_map(|(_, names)| {
-            names
-                .split_whitespace()
-                .take_while(|name| !name.contains('='))
-        })
+        .global_args_without_value()
         .filter(|name| !is_predefined(name) && plan.build_args().all(|(given, _)| given != name))
         .map(str::to_owned)
         .collect();

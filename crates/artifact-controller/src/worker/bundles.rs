@@ -1,4 +1,4 @@
-//! Warns of bundles that install nothing in a build.
+//! Rejects bundles that install nothing in a build.
 //!
 //! Kairos uses the word for two kinds of images. The files of one kind are copied over the system,
 //! which is what a build does. The other kind, which includes kairos-io/community-bundles, has a
@@ -6,6 +6,8 @@
 //! directory and runs the script there, if its cloud config names the image.
 
 use std::path::Path;
+
+use anyhow::{Result, bail};
 
 use super::fs::Layout;
 use super::report::list_names;
@@ -16,19 +18,22 @@ const SYSTEM_DIRECTORIES: [&str; 10] = [
     "bin", "boot", "etc", "lib", "oem", "opt", "sbin", "system", "usr", "var",
 ];
 
-/// Returns the warning about the unpacked bundles that belong in a cloud config, if there are any.
-pub(super) fn warning(layout: &Layout, plan: &Plan) -> Option<String> {
-    let images = list_names(
+/// Fails if an unpacked bundle belongs in a cloud config.
+pub(super) fn check(layout: &Layout, plan: &Plan) -> Result<()> {
+    let scripts = list_names(
         plan.bundles()
             .iter()
             .enumerate()
             .filter(|(index, _)| is_only_script(&layout.path(&paths::bundle(*index))))
             .map(|(_, image)| image),
-    )?;
-    Some(format!(
-        "These bundles install nothing, because a build does not run their /run.sh: {images}. \
-         Move them to the cloud config, as run://IMAGE in bundles[].targets."
-    ))
+    );
+    if let Some(images) = scripts {
+        bail!(
+            "these bundles install nothing, because a build does not run their /run.sh: {images}. \
+             Move them to the cloud config, as run://IMAGE in bundles[].targets"
+        );
+    }
+    Ok(())
 }
 
 fn is_only_script(bundle: &Path) -> bool {

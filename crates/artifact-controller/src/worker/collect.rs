@@ -20,6 +20,8 @@ use crate::plan::{Plan, paths};
 
 /// Files with this suffix get a checksum file.
 const WITH_CHECKSUM: &str = ".iso";
+/// The suffix of the empty file that lets `deploy/nginx` serve a file without a password.
+const PUBLIC: &str = ".public";
 
 /// Copies all files to a hidden staging directory, then moves them out, then removes files of the
 /// previous build that this build does not have. Returns the report. Other `OSArtifact`s may use
@@ -34,20 +36,37 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
         .iter()
         .map(|file| find(layout, &file.name, file.output))
         .collect::<Result<_>>()?;
+    let mut report = BuildReport::default();
+    let with_size = |source| Some((source, disk::min_gibibytes(source)?));
+    if let Some((raw, gibibytes)) = sources.iter().map(PathBuf::as_path).find_map(with_size) {
+        report.min_disk = Some(gibibytes);
+        if plan.files.disk_size.is_none() {
+            with_path("enlarge", raw, disk::enlarge(raw, gibibytes))?;
+        }
+    }
     create_directory(&staging)?;
     let copies = copy_all(&files, &sources, &staging)?;
-    let mut report = BuildReport::default();
     let mut names = Vec::new();
     for (file, (bytes, sha256)) in files.iter().zip(copies) {
         let checksum = hex(&sha256);
         println!("{}: {bytes} bytes, sha256 {checksum}", file.name);
         report.files.push(FileDigest::new(bytes, &sha256));
-        names.push(file.name.clone());
+        let mut own = vec![file.name.clone()];
         if file.output.suffix.ends_with(WITH_CHECKSUM) {
             let name = checksum_file(&file.name);
             // Two spaces: `sha256sum --check` of busybox rejects a single one.
             write(&staging.join(&name), format!("{checksum}  {}\n", file.name))?;
+            own.push(name);
+        }
+        for name in own {
+            let mark = format!("{name}{PUBLIC}");
+            // The previous build's mark must not apply to the new file.
+            remove(&volume.join(&mark))?;
             names.push(name);
+            if file.is_public {
+                write(&staging.join(&mark), "")?;
+                names.push(mark);
+            }
         }
     }
     reuse::attach_origin(layout, &staging.join(plan.image_file()));
@@ -69,6 +88,7 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
         .previous_files
         .iter()
         .flat_map(|name| [checksum_file(name), name.clone()])
+        .flat_map(|name| [format!("{name}{PUBLIC}"), name])
     {
         if !names.contains(&name) && !name.contains('/') {
             remove(&volume.join(name))?;
@@ -77,9 +97,6 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
     remove(&staging)?;
     let synced = File::open(&volume).and_then(|directory| directory.sync_all());
     with_path("sync", &volume, synced)?;
-    report.min_disk = sources
-        .iter()
-        .find_map(|source| disk::min_gibibytes(source));
     // Frees space for the push. An error does not fail the build, whose files are complete.
     if let Err(error) = clear_directory(&layout.path(paths::SCRATCH)) {
         eprintln!("{error}");

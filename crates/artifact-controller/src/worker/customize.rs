@@ -5,10 +5,11 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use kairos_host::release::{KAIROS_RELEASE, OS_RELEASE};
 
 use super::fs::{Layout, volume_content, with_path, write};
 use super::root::Root;
-use crate::plan::{Plan, paths};
+use crate::plan::{Plan, paths, release};
 
 /// Copies the bundles, then the overlay, and then sets the keys of `osRelease` and `kairosRelease`.
 /// Lists what has changed in [`paths::CHANGED_FILES`], so that the image can get the same files as
@@ -25,28 +26,15 @@ pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
         let overlay = volume_content(&layout.path(paths::ROOT_OVERLAY_VOLUME));
         written.extend(copy_tree(&overlay, &root, Path::new(""))?);
     }
-    let files = &plan.files;
-    for (name, keys, text) in [
-        ("etc/os-release", &["IMAGE_ID"][..], &files.os_release),
-        (
-            "etc/kairos-release",
-            // kairos-init gives both keys the same value. The node's release label shows
-            // `KAIROS_RELEASE`.
-            &["KAIROS_VERSION", "KAIROS_RELEASE"],
-            &files.kairos_release,
-        ),
+    for (name, changes) in [
+        (OS_RELEASE, release::os_release(&plan.files)?),
+        (KAIROS_RELEASE, release::kairos_release(&plan.files)?),
     ] {
-        let changes = match text {
-            None => continue,
-            Some(text) if text.contains('=') => text.clone(),
-            // The plan allows only words without characters that a shell would interpret.
-            Some(word) => keys
-                .iter()
-                .flat_map(|key| [key, "=\"", word.trim(), "\"\n"])
-                .collect(),
+        let Some(changes) = changes else {
+            continue;
         };
         let before = with_path("read", &path.join(name), root.read(name))?.unwrap_or_default();
-        let text = with_keys(&String::from_utf8_lossy(&before), &changes);
+        let text = changes.apply(&String::from_utf8_lossy(&before));
         with_path("write", &path.join(name), root.write(name, &text))?;
         written.push(with_path(
             "find",
@@ -86,22 +74,4 @@ pub(super) fn copy_tree(source: &Path, root: &Root, target: &Path) -> Result<Vec
         copies.push(to);
     }
     Ok(copies)
-}
-
-/// Sets the keys of `changes` in `before`, and keeps the other keys: AuroraBoot needs some of them.
-fn with_keys(before: &str, changes: &str) -> String {
-    let keys: Vec<&str> = changes.lines().filter_map(key).collect();
-    let is_kept = |line: &&str| key(line).is_none_or(|key| !keys.contains(&key));
-    before
-        .lines()
-        .filter(is_kept)
-        .chain(changes.lines())
-        .flat_map(|line| [line, "\n"])
-        .collect()
-}
-
-/// Returns the key that a line of a release file sets.
-fn key(line: &str) -> Option<&str> {
-    let (key, _) = line.trim_start().split_once('=')?;
-    (!key.starts_with('#')).then_some(key)
 }

@@ -4,7 +4,7 @@
 //! last one.
 
 use std::fs::File;
-use std::io::Read as _;
+use std::io::{self, Read as _};
 use std::ops::Range;
 use std::path::Path;
 
@@ -42,6 +42,13 @@ pub(super) fn min_gibibytes(path: &Path) -> Option<u64> {
     header.starts_with(SIGNATURE).then_some(size)
 }
 
+/// Enlarges a raw disk to this size in GiB, unless it is larger. Like AuroraBoot's setting
+/// `disk.size`, this only appends a hole, which the first boot turns into partitions.
+pub(super) fn enlarge(path: &Path, gibibytes: u64) -> io::Result<()> {
+    let disk = File::options().write(true).open(path)?;
+    disk.set_len(disk.metadata()?.len().max(gibibytes << 30))
+}
+
 /// Returns the blocks of a partition.
 fn blocks(entry: &[u8]) -> Option<Range<u64>> {
     let number = |offset: usize| Some(u64::from_le_bytes(entry[offset..][..8].try_into().ok()?));
@@ -59,11 +66,11 @@ fn name(entry: &[u8]) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// Returns the beginning of a disk with these partitions: name, and size in blocks.
-    fn table(partitions: &[(&str, u64)]) -> Vec<u8> {
+    pub(in crate::worker) fn table(partitions: &[(&str, u64)]) -> Vec<u8> {
         let mut disk = vec![0; 34 * 512];
         disk[512..520].copy_from_slice(SIGNATURE);
         let mut first = 2048;

@@ -87,14 +87,19 @@ pub(super) fn entries(directory: &Path) -> Result<Vec<(String, PathBuf)>> {
     with_path("read", directory, entries)
 }
 
+/// Reads a text file of the user. `name` stands for the file in the error about its encoding.
+pub(super) fn read_text(path: &Path, name: &str) -> Result<String> {
+    let bytes = with_path("read", path, std::fs::read(path))?;
+    api_types::text::decode(&bytes).map_err(|error| anyhow!("failed to read {name}: {error}"))
+}
+
 /// Returns the content of each file of a mounted Secret by its key, without the symlinks that the
 /// kubelet adds.
-pub(super) fn secret_files(directory: &Path) -> Result<BTreeMap<String, String>> {
+pub(super) fn secret_files(directory: &Path) -> Result<BTreeMap<String, Vec<u8>>> {
     let mut values = BTreeMap::new();
     for (key, path) in entries(directory)? {
         if !key.starts_with("..") {
-            let content = with_path("read", &path, std::fs::read(&path))?;
-            values.insert(key, String::from_utf8_lossy(&content).into_owned());
+            values.insert(key, with_path("read", &path, std::fs::read(&path))?);
         }
     }
     Ok(values)

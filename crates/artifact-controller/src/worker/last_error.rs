@@ -18,13 +18,17 @@ const BEFORE_OUTPUT: &str = ", after the output: ";
 const SEPARATOR: &str = " | ";
 /// What precedes the instruction in buildah's error.
 const FAILED_INSTRUCTION: &str = "building at STEP \"";
+/// The start of buildah's error about the syntax of a Dockerfile.
+const PARSE_ERROR: &str = "parsing main Dockerfile";
+const KEYWORDS: &str = "ADD ARG CMD COPY ENTRYPOINT ENV EXPOSE FROM HEALTHCHECK LABEL MAINTAINER \
+    ONBUILD RUN SHELL STOPSIGNAL USER VOLUME WORKDIR";
 
 /// Whether an error may quote the instruction of a Dockerfile.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Instruction {
     #[default]
     Quoted,
-    /// It may contain a value from a Secret in a form that the filter does not know.
+    /// Only its keyword, because the rest may come from a Secret.
     Omitted,
 }
 
@@ -67,10 +71,19 @@ impl Tail {
         let error = self.lines.pop_back()?;
         let error = error.trim_start();
         let error = match (error.split_once(FAILED_INSTRUCTION), instruction) {
+            // Some of these errors quote a word of the Dockerfile.
+            (None, Instruction::Omitted) if error.contains(PARSE_ERROR) => {
+                return Some(format!("Error: {PARSE_ERROR}: an instruction is malformed"));
+            }
             (None, _) if !is_secondary_error(error) => return Some(error.to_owned()),
             (Some((before, quoted)), Instruction::Omitted) => {
                 let (_, cause) = quoted.rsplit_once("\": ").unwrap_or_default();
-                format!("{before}an instruction failed: {cause}")
+                let keyword = quoted.split([' ', '\t', '"']).next().unwrap_or_default();
+                // For any other word, the error and the output before it repeat the whole line.
+                if !KEYWORDS.split(' ').any(|known| known == keyword) {
+                    return Some(format!("{before}a line has an unknown instruction"));
+                }
+                format!("{before}an instruction {keyword} failed: {cause}")
             }
             _ => error.to_owned(),
         };

@@ -5,8 +5,10 @@
 use std::path::Path;
 
 use anyhow::Result;
+use api_types::text::decode;
 
 use super::fs::{Layout, create_directory, remove, with_path, write};
+use super::live_system;
 use super::report::suspicious;
 use super::root::Root;
 use crate::plan::{Plan, paths};
@@ -18,44 +20,51 @@ const LOADERS: &str = "linux linuxefi linux16 $linux ${linux} chainloader multib
 /// GRUB's commands that read other configs, which may be on the machine.
 const INCLUDES: &str = "configfile source . blscfg";
 
-/// Writes [`paths::ISO_OVERLAY`]. The GRUB config of the spec replaces one on the volume. A config
-/// that boots nothing is left out, because GRUB would stop at its prompt. Returns the warnings.
+/// Writes [`paths::ISO_OVERLAY`] and the live system's overlay. A GRUB config with a boot entry
+/// replaces the menu, and that of the spec replaces one on the volume. Without an entry, GRUB would
+/// stop at its prompt, so such a config goes to [`paths::GRUB_SETTINGS`]. Returns the warnings.
 pub(super) fn iso(layout: &Layout, plan: &Plan) -> Result<String> {
+    live_system::write_overlay(layout, plan)?;
     let overlay = layout.path(paths::ISO_OVERLAY);
     copy_volume(layout, plan, &overlay)?;
     let path = overlay.join(GRUB_CONFIG);
-    let may_boot = |config: &str| runs_any(config, LOADERS) || runs_any(config, INCLUDES);
-    let mut ignored = Vec::new();
-    match &plan.files.grub_config {
-        Some(config) if may_boot(config) => write(&path, config)?,
-        Some(_) => ignored.push("grubConfig"),
-        None => {}
-    }
-    let mut warnings = String::new();
-    if let Ok(config) = std::fs::read(&path) {
-        let config = String::from_utf8_lossy(&config);
-        if !may_boot(&config) {
-            remove(&path)?;
-            ignored.push("The grub.cfg of the ISO overlay");
-        } else if !runs_any(&config, LOADERS) {
-            warnings += &suspicious(
-                "The GRUB config replaces the whole menu of the ISO, but has no boot entry of its \
-                 own. Check that a config that it loads has one.",
-            );
+    let on_volume = std::fs::read(&path).ok();
+    remove(&path)?;
+    let in_spec = plan.files.grub_config.as_ref();
+    let in_spec = in_spec.map(|text| decode(text.as_bytes())).transpose()?;
+    let mut settings = Vec::new();
+    let mut has_entry = true;
+    for config in on_volume.into_iter().chain(in_spec.map(String::into_bytes)) {
+        let text = String::from_utf8_lossy(&config);
+        if runs_any(&text, LOADERS) || runs_any(&text, INCLUDES) {
+            has_entry = runs_any(&text, LOADERS);
+            settings.clear();
+            write(&path, &config)?;
+        } else {
+            settings.extend([&b"\n"[..], &config, b"\n"].concat());
         }
     }
-    let menu = if path.exists() {
-        "the menu of its overlay"
-    } else {
-        "the default menu"
-    };
-    for config in ignored {
-        warnings += &suspicious(&format!(
-            "{config} has no boot entry, so its settings have no effect. The ISO keeps {menu}. \
-             Write a complete grub.cfg, or remove it."
-        ));
+    if !settings.is_empty() {
+        write(&layout.path(paths::GRUB_SETTINGS), settings)?;
     }
-    Ok(warnings)
+    if has_entry {
+        return Ok(String::new());
+    }
+    Ok(suspicious(
+        "The GRUB config replaces the whole menu of the ISO, but has no boot entry of its own. \
+         Check that a config that it loads has one.",
+    ))
+}
+
+/// Returns a warning if the ISO is built, but our wrapper of xorriso has not found its menu.
+pub(super) fn unused_grub_settings(layout: &Layout) -> String {
+    if !layout.path(paths::GRUB_SETTINGS).exists() {
+        return String::new();
+    }
+    suspicious(
+        "With this version of AuroraBoot, the GRUB settings could not be added to the default \
+         menu. Write a complete grub.cfg.",
+    )
 }
 
 /// Returns `true` if a GRUB config has one of these commands, which spaces separate.
@@ -73,8 +82,9 @@ fn runs_any(config: &str, commands: &str) -> bool {
         .any(|command| commands.split(' ').any(|known| known == command))
 }
 
-/// Writes [`paths::UKI_OVERLAY`].
+/// Writes [`paths::UKI_OVERLAY`] and the live system's overlay.
 pub(super) fn signed_iso(layout: &Layout, plan: &Plan) -> Result<()> {
+    live_system::write_overlay(layout, plan)?;
     let overlay = layout.path(paths::UKI_OVERLAY);
     copy_volume(layout, plan, &overlay)?;
     // Older versions of `build-uki` have no flag for the cloud config.

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, anyhow, bail, ensure};
+use api_types::text::decode;
 use operator_runtime::names::short_hash;
 
-use super::fs::{Layout, create_directory, secret_files, set_mode, with_path, write};
+use super::dockerfile::Dockerfile;
+use super::fs::{Layout, create_directory, read_text, secret_files, set_mode, with_path, write};
 use super::redact::Redactor;
 use super::report::suspicious;
 use super::{architecture, auth, build_args, cloud_config, template};
@@ -19,6 +21,19 @@ const MKSQUASHFS: &str = r#"#!/bin/sh
 case "$*" in *-comp*) ;; *) set -- "$@" -comp gzip -Xcompression-level 2 ;; esac
 PATH=${PATH#*:}
 exec mksquashfs "$@"
+"#;
+/// Replaces xorriso for AuroraBoot, which cannot add settings to its boot menu. One argument is the
+/// directory with the files of the ISO. The settings are in [`paths::GRUB_SETTINGS`].
+const XORRISO: &str = r#"#!/bin/sh
+settings=${0%/*}/../grub-settings.cfg
+for argument; do
+    case $argument in /?*) menu=$argument/boot/grub2/grub.cfg ;; *) continue ;; esac
+    if [ -f "$settings" ] && [ -f "$menu" ]; then
+        cat "$settings" >> "$menu" && rm "$settings" || exit
+    fi
+done
+PATH=${PATH#*:}
+exec xorriso "$@"
 "#;
 /// The warning for escaped braces in a Dockerfile that is not a template, which happens when the
 /// last template value is removed from a spec.
@@ -46,10 +61,11 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
         &worker,
         std::fs::copy("/proc/self/exe", &worker),
     )?;
-    let mksquashfs = layout.path(paths::BIN).join("mksquashfs");
-    write(&mksquashfs, MKSQUASHFS)?;
-    for executable in [worker, mksquashfs] {
-        set_mode(&executable, 0o755)?;
+    set_mode(&worker, 0o755)?;
+    for (name, script) in [("mksquashfs", MKSQUASHFS), ("xorriso", XORRISO)] {
+        let wrapper = layout.path(paths::BIN).join(name);
+        write(&wrapper, script)?;
+        set_mode(&wrapper, 0o755)?;
     }
     let mut warnings = Vec::new();
     if !plan.pull_secrets.is_empty() {
@@ -65,13 +81,8 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
     }
     warnings.extend(write_dockerfiles(layout, plan)?);
     warnings.extend(build_args::ignored_args_warning(plan));
-    if plan.files.cloud_config_ref.is_some() {
-        warnings.extend(
-            copy_cloud_config(layout, plan)?
-                .into_iter()
-                .map(str::to_owned),
-        );
-    }
+    let about_config = cloud_config::prepare(layout, plan)?;
+    warnings.extend(about_config.into_iter().map(str::to_owned));
     if plan.is_signed() {
         let keys = layout.path(paths::KEYS);
         for name in KEYS {
@@ -95,98 +106,107 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
 /// warnings about the user's Dockerfile.
 fn write_dockerfiles(layout: &Layout, plan: &Plan) -> Result<Vec<String>> {
     let rendered = plan.dockerfile.as_ref().map(|_| render(layout, plan));
-    let (rendered, secrets) = rendered.transpose()?.unzip();
-    let (rendered, warning) = rendered
-        .map(|rendered| (rendered.text, rendered.warning))
-        .unzip();
-    let secrets = serde_json::to_vec(&secrets.unwrap_or_default())?;
-    write(&layout.path(paths::SECRET_VALUES), secrets)?;
-    let (base, instructions) = match &plan.source {
-        Source::Image(image) => (image.as_str(), None),
-        Source::Base(image) => (image.as_str(), rendered.as_deref()),
-        Source::Dockerfile => (LOCAL_TAG, None),
+    let Rendered {
+        text,
+        mut warnings,
+        secrets,
+    } = rendered.transpose()?.unwrap_or_default();
+    write(
+        &layout.path(paths::SECRET_VALUES),
+        serde_json::to_vec(&secrets)?,
+    )?;
+    let dockerfile = Dockerfile::parse(&text);
+    let convert = match &plan.source {
+        Source::Base(image) if plan.dockerfile.is_some() => {
+            ensure!(
+                !dockerfile.has_from(),
+                "image.ociSpec has an instruction FROM, but image.buildOptions.baseImage already \
+                 names the base image. Remove one of the two"
+            );
+            let instructions = dockerfile.closed();
+            let converted =
+                generated::convert_dockerfile(image, &plan.conversion, Some(&instructions))?;
+            format!("{}{converted}", dockerfile.directive())
+        }
+        Source::Image(image) | Source::Base(image) => {
+            generated::convert_dockerfile(image, &plan.conversion, None)?
+        }
+        Source::Dockerfile => {
+            ensure!(
+                !dockerfile.has_empty_from(),
+                "the first FROM of the Dockerfile names no image. If a template value supplies it, \
+                 check that the value is set and that its name is spelled correctly"
+            );
+            warnings.extend(build_args::global_args_warning(plan, &dockerfile));
+            generated::convert_dockerfile(LOCAL_TAG, &plan.conversion, None)?
+        }
     };
-    if instructions.is_some_and(has_from) {
-        bail!(
-            "image.ociSpec has an instruction FROM, but image.buildOptions.baseImage already names \
-             the base image. Remove one of the two"
-        );
-    }
-    if plan.source == Source::Dockerfile && rendered.as_deref().is_some_and(has_empty_from) {
-        bail!(
-            "the first FROM of the Dockerfile names no image. If a template value supplies it, \
-             check that the value is set and that its name is spelled correctly"
-        );
-    }
-    let convert = generated::convert_dockerfile(base, &plan.conversion, instructions)?;
     // The values of build Secrets and variables are not known here, so the hash covers their
     // definitions. An instruction that gets another Secret or variable then causes a new build.
     let mounted = plan.dockerfile.as_ref().map(|file| &file.secrets);
     let arguments: Vec<_> = plan.build_args().collect();
     let inputs = serde_json::to_string(&(mounted, &plan.image.build_env, arguments))?;
-    let sources = [
+    let mut sources = vec![
         inputs.as_str(),
         convert.as_str(),
-        rendered.as_deref().unwrap_or_default(),
+        text.as_str(),
         plan.arch().unwrap_or_else(|| architecture::host()),
         plan.rebuild.as_deref().unwrap_or_default(),
     ];
+    // An image with a history must not be reused once its Dockerfile has moved into a Secret.
+    sources.extend(plan.has_secret_instructions().then_some("no history"));
     write(&layout.path(paths::IMAGE_SOURCES), short_hash(&sources))?;
     write(&layout.path(paths::CONVERT_DOCKERFILE), &convert)?;
-    let rendered = rendered.unwrap_or_default();
-    write(&layout.path(paths::DOCKERFILE), &rendered)?;
-    let mut warnings = Vec::from_iter(warning.flatten());
-    if plan.source == Source::Dockerfile {
-        warnings.extend(build_args::global_args_warning(plan, &rendered));
-    }
+    write(&layout.path(paths::DOCKERFILE), &text)?;
     Ok(warnings)
 }
 
 /// The user's Dockerfile as buildah gets it.
+#[derive(Default)]
 struct Rendered {
     text: String,
-    warning: Option<String>,
+    warnings: Vec<String>,
+    /// The values from a Secret that the text contains.
+    secrets: BTreeMap<String, String>,
 }
 
-/// Renders the user's Dockerfile. Returns it with the values from a Secret that it contains.
-fn render(layout: &Layout, plan: &Plan) -> Result<(Rendered, BTreeMap<String, String>)> {
+/// Renders the user's Dockerfile.
+fn render(layout: &Layout, plan: &Plan) -> Result<Rendered> {
     let dockerfile = plan.dockerfile.clone().unwrap_or_default();
     let values = dockerfile.template_values.unwrap_or_default();
-    let (source, place) = if let Some(secret) = dockerfile.reference {
+    let (source, name) = if let Some(secret) = &dockerfile.reference {
+        let name = format!("the Dockerfile of the Secret {:?}", secret.name);
         let path = layout.path(paths::DOCKERFILE_SECRET).join("Dockerfile");
-        let source = with_path("read", &path, std::fs::read_to_string(&path))?;
-        (source, format!("of the Secret {:?}", secret.name))
+        (read_text(&path, &name)?, name)
     } else {
-        let source = dockerfile.inline.unwrap_or_default();
-        if values.is_empty() && dockerfile.template_values_from.is_none() {
-            // Without values, an inline Dockerfile is not a template. Any braces in it are meant
-            // for another tool, such as Kairos in a cloud config.
-            let warning = source
-                .contains(r#""{{""#)
-                .then(|| NEEDLESS_ESCAPE.to_owned());
-            return Ok((
-                Rendered {
-                    text: source,
-                    warning,
-                },
-                BTreeMap::new(),
-            ));
-        }
-        (source, "in image.ociSpec.inline".to_owned())
+        let source = decode(dockerfile.inline.unwrap_or_default().as_bytes())?;
+        (source, "the Dockerfile in image.ociSpec.inline".to_owned())
     };
-    let mut secrets = match dockerfile.template_values_from {
-        Some(_) => secret_files(&layout.path(paths::VALUES_SECRET))?,
-        None => BTreeMap::new(),
-    };
+    // buildah would keep the carriage returns in a here-document, where they break a script.
+    let source = source.replace("\r\n", "\n");
+    let has_secret_values = dockerfile.template_values_from.is_some();
+    if dockerfile.reference.is_none() && values.is_empty() && !has_secret_values {
+        // Without values, an inline Dockerfile is not a template. Any braces in it are meant for
+        // another tool, such as Kairos in a cloud config.
+        let warning = source.contains(r#""{{""#).then_some(NEEDLESS_ESCAPE);
+        return Ok(Rendered {
+            text: source,
+            warnings: Vec::from_iter(warning.map(str::to_owned)),
+            secrets: BTreeMap::new(),
+        });
+    }
+    let mut secrets = BTreeMap::new();
+    if has_secret_values {
+        secrets = secret_values(layout, &source)?;
+    }
     let values = secrets.clone().into_iter().chain(values).collect();
     let rendered = template::render(&source, &values).map_err(|error| {
         let mut redactor = Redactor::default();
         for (name, value) in &secrets {
             redactor.add_value(name, value);
         }
-
         let error = redactor.redact(&error.to_string());
-        anyhow!("failed to render the Dockerfile {place}: {error}")
+        anyhow!("failed to render {name}: {error}")
     })?;
     // Later steps run the image's binaries, which can read the saved values. So keep only the
     // values that the Dockerfile contains anyway.
@@ -195,58 +215,28 @@ fn render(layout: &Layout, plan: &Plan) -> Result<(Rendered, BTreeMap<String, St
         redactor.add_value(name, value);
         redactor.redact(&rendered.text) != rendered.text
     });
-    let warning = rendered.warning(match plan.form {
+    let warnings = rendered.warnings(match plan.form {
         Form::Nested => "image.ociSpec.templateValues",
         Form::Legacy => "dockerfileTemplateValues",
     });
-    let text = rendered.text;
-    Ok((Rendered { text, warning }, secrets))
+    Ok(Rendered {
+        text: rendered.text,
+        warnings,
+        secrets,
+    })
 }
 
-/// Returns `true` if a line begins with `FROM`, unless it continues the line before or is text in a
-/// here-document.
-fn has_from(dockerfile: &str) -> bool {
-    let dockerfile = dockerfile.replace("\\\n", " ");
-    let mut lines = dockerfile.lines().map(str::trim);
-    while let Some(line) = lines.next() {
-        match line.split_whitespace().next() {
-            Some(word) if word.eq_ignore_ascii_case("FROM") => return true,
-            Some(word) if !word.starts_with('#') => {
-                for delimiter in line.split_whitespace().filter_map(here_document) {
-                    lines.find(|line| *line == delimiter);
-                }
+/// Reads the Secret with the template values. It may also hold binary entries for other uses.
+fn secret_values(layout: &Layout, template: &str) -> Result<BTreeMap<String, String>> {
+    let mut values = BTreeMap::new();
+    for (name, bytes) in secret_files(&layout.path(paths::VALUES_SECRET))? {
+        match decode(&bytes) {
+            Ok(value) => _ = values.insert(name, value),
+            Err(error) if template.contains(&name) => {
+                bail!("failed to read the template value {name}: {error}");
             }
-            _ => {}
+            Err(_) => {}
         }
     }
-    false
-}
-
-/// Returns the delimiter of a word such as `<<EOF` or `<<-"EOF"`.
-fn here_document(word: &str) -> Option<&str> {
-    let delimiter = word.strip_prefix("<<")?.trim_matches(['-', '"', '\'']);
-    delimiter
-        .starts_with(char::is_alphabetic)
-        .then_some(delimiter)
-}
-
-/// Returns `true` if the first `FROM` has no image. A later one may be text in a here-document.
-fn has_empty_from(dockerfile: &str) -> bool {
-    let dockerfile = dockerfile.replace("\\\n", " ");
-    let arguments = dockerfile.lines().find_map(|line| {
-        let mut words = line.split_whitespace();
-        words.next()?.eq_ignore_ascii_case("FROM").then_some(words)
-    });
-    arguments.is_some_and(|mut words| words.all(|word| word.starts_with("--")))
-}
-
-/// Copies the cloud config, and returns warnings about it.
-fn copy_cloud_config(layout: &Layout, plan: &Plan) -> Result<Vec<&'static str>> {
-    let directory = layout.path(paths::CLOUD_CONFIG_SECRET);
-    let path = directory.join("cloud-config.yaml");
-    let text = with_path("read", &path, std::fs::read_to_string(&path))?;
-    let target = layout.path(paths::CLOUD_CONFIG);
-    write(&target, &text)?;
-    set_mode(&target, 0o644)?;
-    cloud_config::check(&text, plan.is_signed())
+    Ok(values)
 }

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use gotmpl::{html_escape, js_escape, url_encode};
+
 use super::last_error::Instruction;
-use super::template;
 
 /// Minimum length of a value to redact. Shorter values would match everywhere.
 const MIN_VALUE_BYTES: usize = 3;
@@ -13,12 +14,8 @@ const MIN_VALUE_BYTES: usize = 3;
 /// part of any message.
 const MIN_QUOTED_LINE_BYTES: usize = 12;
 /// The encodings that a template can apply to a value.
-const ENCODINGS: [&str; 4] = [
-    "{{ .Value }}",
-    "{{ urlquery .Value }}",
-    "{{ html .Value }}",
-    "{{ js .Value }}",
-];
+const ENCODINGS: [fn(&str) -> String; 5] =
+    [str::to_owned, url_encode, html_escape, js_escape, escaped];
 
 /// Filters text for secret values and for the lines of a secret file.
 #[derive(Debug, Default)]
@@ -41,18 +38,8 @@ impl Redactor {
             .map(|line| line.trim_end_matches('\\').trim())
             .filter(|line| line.len() >= MIN_VALUE_BYTES);
         for line in lines {
-            let values = BTreeMap::from([("Value".to_owned(), line.to_owned())]);
-            let encoded = ENCODINGS
-                .map(|encoding| {
-                    template::render(encoding, &values)
-                        .ok()
-                        .map(|rendered| rendered.text)
-                })
-                .into_iter()
-                .flatten()
-                .chain([escaped(line)]);
-            for text in encoded {
-                self.names.insert(text, name.to_owned());
+            for encode in ENCODINGS {
+                self.names.insert(encode(line), name.to_owned());
             }
         }
     }

@@ -76,8 +76,10 @@ pub(super) fn list_names<'a>(names: impl IntoIterator<Item = &'a String>) -> Opt
 pub(crate) fn parse_warnings(message: &str) -> impl Iterator<Item = BuildWarning> {
     message.lines().filter_map(|line| {
         let (reason, message) = line.split_once(": ")?;
-        Some(BuildWarning {
-            reason: serde_json::from_value(reason.into()).ok()?,
+        // Any word is read as some reason, but other lines have colons too.
+        let known: WarningReason = serde_json::from_value(reason.into()).ok()?;
+        (format!("{known:?}") == reason).then(|| BuildWarning {
+            reason: known,
             message: message.to_owned(),
         })
     })
@@ -89,4 +91,14 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
         write!(text, "{byte:02x}").ok();
         text
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn samples_survive() {
+        contracts::samples::check::<BuildReport>("build-report");
+    }
 }

@@ -34,6 +34,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, Result, ensure};
+use operator_runtime::names::is_image_reference;
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +48,6 @@ use super::system::{Listing, System as _};
 use crate::plan::steps::LOCAL_TAG;
 use crate::plan::tools::buildah;
 use crate::plan::{Plan, paths};
-use crate::syntax::is_reference;
 
 /// Extended attribute of an image archive: its [`Origin`] as JSON.
 const ORIGIN: &str = "user.kairos.origin";
@@ -195,7 +195,10 @@ pub(super) fn restore(
     };
     ensure!(fits, "only one of the two builds converts the image");
     for (name, id) in &origin.bases {
-        ensure!(is_reference(name), "a base image is not from a registry");
+        ensure!(
+            is_image_reference(name),
+            "a base image is not from a registry"
+        );
         // This pull costs nothing extra if the image has to be built, which needs the base image
         // too.
         let pull = with_usable_driver(layout, &buildah::pull(name, &plan.pull()), log)?;
@@ -226,4 +229,14 @@ fn add_context_to_sources(layout: &Layout) -> Result<()> {
 fn sources(layout: &Layout) -> Result<String> {
     let path = layout.path(paths::IMAGE_SOURCES);
     with_path("read", &path, std::fs::read_to_string(&path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn samples_survive() {
+        contracts::samples::check::<Origin>("image-origin");
+    }
 }

@@ -20,12 +20,6 @@ use rustix::io::Errno;
 const MAX_BYTES: u64 = 1 << 20;
 /// The extended attribute with the capabilities of a file, which has at most 24 bytes.
 const CAPABILITIES: &str = "security.capability";
-/// The files and keys of which a Kairos system has at least one. kairos-init writes a release file,
-/// and older images only have a key in os-release.
-pub(super) const KAIROS_MARKS: [(&str, &str); 2] = [
-    ("etc/kairos-release", "KAIROS_"),
-    ("etc/os-release", "KAIROS_VERSION="),
-];
 
 /// An open root directory.
 pub(super) struct Root(OwnedFd);
@@ -162,21 +156,4 @@ fn unlink(parent: &OwnedFd, name: &OsStr) -> Result<(), Errno> {
         Err(Errno::ISDIR) => unlinkat(parent, name, AtFlags::REMOVEDIR),
         result => result,
     }
-}
-
-/// Returns `true` if a root file system is a Kairos system.
-pub(super) fn is_kairos(path: &Path) -> io::Result<bool> {
-    let root = Root::open(path)?;
-    for (file, key) in KAIROS_MARKS {
-        let text = root.read(file)?.unwrap_or_default();
-        if has_key(&String::from_utf8_lossy(&text), key) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Returns `true` if a line of a release file starts with `key`.
-pub(super) fn has_key(text: &str, key: &str) -> bool {
-    text.lines().any(|line| line.trim_start().starts_with(key))
 }

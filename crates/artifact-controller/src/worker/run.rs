@@ -19,8 +19,9 @@ use super::last_error::Instruction;
 use super::process::{ToolError, run_filtered};
 use super::redact::Redactor;
 use super::report::{suspicious, warning_line};
-use super::root::{Root, is_kairos};
+use super::root::Root;
 use super::storage::with_usable_driver;
+use super::system::is_kairos;
 use super::{bootable, build_args, bundles, overlay, reuse, trusted_boot};
 use crate::plan::tools::buildah::{DEFAULT_LIMIT, FILE_LIMIT, PROCESS_LIMIT};
 use crate::plan::{Form, Plan, paths};
@@ -120,7 +121,10 @@ impl Run {
             };
         }
         if self.check_bundles {
-            message.extend(bundles::warning(layout, &plan).as_deref().map(suspicious));
+            bundles::check(layout, &plan)?;
+        }
+        if self.iso_overlay {
+            message += &overlay::unused_grub_settings(layout);
         }
         if self.check_system {
             message.extend(bootable::warning(layout, &plan)?.as_deref().map(suspicious));
@@ -254,11 +258,11 @@ impl Run {
         // Only the step that runs the user's instructions mounts the build Secrets.
         let mounted = Some(layout.path(paths::BUILD_SECRETS)).filter(|path| path.exists());
         let mounted = mounted.map(|path| secret_files(&path)).transpose()?;
-        for (name, value) in layout
-            .secret_values()?
-            .into_iter()
-            .chain(mounted.unwrap_or_default())
-        {
+        for (name, bytes) in mounted.unwrap_or_default() {
+            // An instruction gets the bytes as they are, and the log shows them in this form.
+            redactor.add_value(&name, &String::from_utf8_lossy(&bytes));
+        }
+        for (name, value) in layout.secret_values()? {
             redactor.add_value(&name, &value);
         }
         for variable in plan.image.build_env.iter().flatten() {

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
+use kairos_host::release::{KAIROS_RELEASE, OS_RELEASE, Release};
+
 use super::archive::read_layers;
-use super::root::{KAIROS_MARKS, Root, has_key};
+use super::root::Root;
 
 /// In a layer, the prefix of a name that deletes a file of the layers below.
 const WHITEOUT: &str = ".wh.";
@@ -31,10 +33,18 @@ pub(super) trait System {
 
     /// Returns `true` if this is a Kairos system.
     fn is_kairos(&self) -> bool {
-        KAIROS_MARKS
-            .iter()
-            .any(|(path, key)| has_key(&self.release_file(path), key))
+        let [kairos, os] = [KAIROS_RELEASE, OS_RELEASE].map(|path| self.release_file(path));
+        // kairos-init writes a release file. Older images have their version in os-release.
+        Release::parse(&kairos).is_kairos() || Release::parse(&os).version().is_some()
     }
+}
+
+/// Returns `true` if a root file system is a Kairos system. A release file that cannot be read is
+/// an error, because the image would otherwise be converted again.
+pub(super) fn is_kairos(path: &Path) -> io::Result<bool> {
+    let root = Root::open(path)?;
+    root.read(KAIROS_RELEASE)?;
+    Ok(root.is_kairos() || root.read(OS_RELEASE).map(|_| false)?)
 }
 
 impl System for Root {

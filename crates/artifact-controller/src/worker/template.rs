@@ -1,16 +1,29 @@
 //! Renders Dockerfile templates: the text/template of Go, by the crate gotmpl, with string values.
 //! docs/reference/osartifact.md says what differs from Go.
 
+mod budget;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use anyhow::{Result, anyhow};
-use gotmpl::parse::{CommandNode, Expr, ListNode, Node, Parser, PipeNode, TextNode};
+use anyhow::{Result, anyhow, ensure};
+use gotmpl::parse::{CommandNode, Expr, ListNode, Node, Parser, PipeNode, Pos, TextNode};
 use gotmpl::{MissingKey, Template, TemplateError, Value};
+use operator_runtime::names::truncate;
 
 use super::report::list_names;
+use budget::Budget;
 
+/// Maximum size of a template, as of a Secret.
+pub(crate) const MAX_INPUT_BYTES: usize = 1 << 20;
+/// Maximum number of actions in a template.
+const MAX_ACTIONS: usize = 20_000;
+/// Maximum number of actions and texts that are rendered, with the repetitions of loops.
+const MAX_NODES: usize = 1_000_000;
+/// Maximum number and length of the names that one action reports. A warning shows only a few.
+const MAX_NAMES: usize = 8;
+const MAX_NAME_BYTES: usize = 80;
 /// Maximum total number of loop iterations.
 const MAX_ITERATIONS: u64 = 100_000;
 /// Maximum size of the rendered text.
@@ -22,75 +35,119 @@ const NAME: &str = "Dockerfile";
 const END: &str = "\0end";
 /// Prefix of a marker that is not printed. It holds the line number of the next node.
 const LINE: &str = "\0line ";
-/// Prefix of a marker that is not printed. It holds the name of a value that the next node prints.
+/// Prefix of a marker that is not printed. It holds the names of the missing values that the next
+/// node prints, one in each line.
 const PRINTS: &str = "\0prints ";
 /// Functions that handle a missing value on purpose.
 const TESTS: [&str; 6] = ["and", "eq", "len", "ne", "not", "or"];
 /// How to keep a template of Kairos, such as one in a cloud config.
 const LITERAL_BRACES: &str = r#"To keep literal braces, write {{ "{{" }} instead of {{"#;
-/// The function through which the value of each `range` passes, see [`only_defined`].
-const DEFINED: &str = "\0defined";
+/// The function through which each argument of a function and of `range` passes. It charges the
+/// [`Budget`], and hides the empty values that [`render`] has added for the missing ones.
+const ARGUMENT: &str = "\0argument";
 
 /// The result of a template.
 pub(crate) struct Rendered {
     pub(crate) text: String,
     /// The names of the missing values that the template has printed as empty text.
     missing: BTreeSet<String>,
+    /// The names of the values in the template that are one line with a line break, as from `echo`.
+    with_line_break: BTreeSet<String>,
 }
 
 impl Rendered {
-    /// Returns the warning about missing values, if there are any. `place` is where to set them.
-    pub(crate) fn warning(&self, place: &str) -> Option<String> {
-        let names = list_names(&self.missing)?;
-        Some(format!(
-            "The Dockerfile has empty text for these missing template values: {names}. Set them in \
-             {place}. {LITERAL_BRACES}."
-        ))
+    /// Returns the warnings about values. `place` is where to set the missing ones.
+    pub(crate) fn warnings(&self, place: &str) -> Vec<String> {
+        let missing = list_names(&self.missing).map(|names| {
+            format!(
+                "The Dockerfile has empty text for these missing template values: {names}. Set \
+                 them in {place}. {LITERAL_BRACES}."
+            )
+        });
+        let with_line_break = list_names(&self.with_line_break).map(|names| {
+            format!(
+                "These template values end with a line break, which counts in comparisons and \
+                 ends an instruction: {names}. Store them without it."
+            )
+        });
+        missing.into_iter().chain(with_line_break).collect()
     }
 }
 
-/// The names of the values from which each variable was last assigned.
-type Variables = BTreeMap<String, BTreeSet<String>>;
+/// What [`instrument`] learns about the values of a template.
+struct Names<'a> {
+    given: &'a BTreeMap<String, String>,
+    /// The names of all values that the template refers to.
+    mentioned: BTreeSet<String>,
+    /// The names of the missing values from which each variable was last assigned.
+    variables: BTreeMap<String, BTreeSet<String>>,
+}
 
 /// Renders a template: `{{ .KEY }}` becomes the value of the key, or nothing if there is none. An
 /// error names the line, and may quote values.
 pub(crate) fn render(source: &str, given: &BTreeMap<String, String>) -> Result<Rendered> {
-    let defined: BTreeSet<String> = given.keys().cloned().collect();
-    let template = Template::new(NAME)
-        .add_parse_tree(NAME, parse(source)?)
-        .missing_key(MissingKey::Error)
-        .max_range_iters(MAX_ITERATIONS)
-        .func("index", index)
-        .func(DEFINED, move |arguments| {
-            Ok(only_defined(arguments, &defined))
-        });
+    let mut names = Names {
+        given,
+        mentioned: BTreeSet::new(),
+        variables: BTreeMap::new(),
+    };
+    let mut tree = parse(source)?;
+    instrument(&mut tree, &mut names)?;
     let text = |text: &str| Value::String(text.into());
     let mut values: BTreeMap<Arc<str>, Value> = given
         .iter()
         .map(|(key, value)| (key.as_str().into(), text(value)))
         .collect();
-    loop {
-        let mut output = Output::default();
-        let root = Value::Map(Arc::new(values.clone()));
-        let reason = match template.execute_template_fmt(&mut output, NAME, &root) {
-            Ok(()) => return Ok(output.finish(given)),
-            Err(TemplateError::MissingKey { key }) => {
-                values.insert(key.into(), text(""));
-                continue;
+    let template = template(tree, Value::Map(Arc::new(values.clone())));
+    for name in &names.mentioned {
+        values.entry(name.as_str().into()).or_insert(text(""));
+    }
+    let mut output = Output::default();
+    let root = Value::Map(Arc::new(values));
+    if let Err(error) = template.execute_template_fmt(&mut output, NAME, &root) {
+        let reason = match error {
+            TemplateError::Write if output.nodes > MAX_NODES => {
+                format!("the loops repeat more than {MAX_NODES} actions and texts")
             }
-            Err(TemplateError::Write) => {
+            TemplateError::Write => {
                 format!("the rendered text is larger than {MAX_OUTPUT_BYTES} bytes")
             }
-            Err(TemplateError::RangeIterLimit) => {
+            TemplateError::RangeIterLimit => {
                 format!("the loops have more than {MAX_ITERATIONS} iterations")
             }
-            Err(error @ TemplateError::UndefinedFunction(_)) => {
-                format!("{error}. {LITERAL_BRACES}")
-            }
-            Err(error) => error.to_string(),
+            TemplateError::UndefinedFunction(_) => format!("{error}. {LITERAL_BRACES}"),
+            _ => error.to_string(),
         };
         return Err(at_line(output.line, &reason));
     }
+    let is_echoed = |value: &String| value.ends_with('\n') && value.lines().count() == 1;
+    let mut with_line_break = names.mentioned;
+    with_line_break.retain(|name| given.get(name).is_some_and(is_echoed));
+    Ok(Rendered {
+        text: output.text,
+        missing: output.missing,
+        with_line_break,
+    })
+}
+
+/// Returns the template with its functions. `given` is the map of the values that are not missing.
+fn template(tree: ListNode, given: Value) -> Template {
+    let budget = Budget::default();
+    let for_printf = budget.clone();
+    Template::new(NAME)
+        .add_parse_tree(NAME, tree)
+        .missing_key(MissingKey::Error)
+        .max_range_iters(MAX_ITERATIONS)
+        .func("printf", move |arguments| for_printf.printf(arguments))
+        .func("index", index)
+        .func(ARGUMENT, move |arguments| {
+            let argument = match arguments.first() {
+                Some(Value::Map(_)) => &given,
+                other => other.unwrap_or(&Value::Nil),
+            };
+            budget.charge(argument)?;
+            Ok(argument.clone())
+        })
 }
 
 fn at_line(line: usize, reason: &str) -> anyhow::Error {
@@ -98,6 +155,10 @@ fn at_line(line: usize, reason: &str) -> anyhow::Error {
 }
 
 fn parse(source: &str) -> Result<ListNode> {
+    ensure!(
+        source.len() <= MAX_INPUT_BYTES && source.matches("{{").count() <= MAX_ACTIONS,
+        "template: it has more than {MAX_INPUT_BYTES} bytes or {MAX_ACTIONS} actions"
+    );
     // After a comment, gotmpl 0.6.1 also trims the text behind it if only `{{-` asks for trimming.
     let mut source = source.replace("{{- /*", "{{- \"\"}}{{/*");
     // Parse the source without the marker first, so that an action without `}}` is reported before
@@ -118,34 +179,34 @@ fn parse(source: &str) -> Result<ListNode> {
             return Err(at_line(line, reason));
         }
     }
-    instrument(&mut tree, &mut Variables::new())?;
     Ok(tree)
 }
 
 /// Inserts a line marker before each node, because gotmpl's execution errors have no position,
-/// [`PRINTS`] before each action, and [`DEFINED`] into each `range`.
-fn instrument(list: &mut ListNode, variables: &mut Variables) -> Result<()> {
+/// [`PRINTS`] before each action, and the calls of [`ARGUMENT`].
+fn instrument(list: &mut ListNode, names: &mut Names<'_>) -> Result<()> {
     for mut node in std::mem::take(&mut list.nodes) {
         let line = line(&node);
-        if let Node::Range(range) = &mut node {
-            let pos = range.pos;
-            let args = vec![Expr::Identifier(pos, DEFINED.into())];
-            range.pipe.commands.push(CommandNode { pos, args });
-        }
+        let is_range = matches!(node, Node::Range(_));
         let mut markers = vec![format!("{LINE}{line}")];
         match &mut node {
             Node::Action(action) => {
-                let names = used_values(&action.pipe, variables);
+                let missing = missing_values(&action.pipe, names);
                 if let Some(variable) = action.pipe.decl.first() {
-                    variables.insert(variable.to_string(), names);
-                } else {
-                    markers.extend(names.iter().map(|name| format!("{PRINTS}{name}")));
+                    names.variables.insert(variable.to_string(), missing);
+                } else if !missing.is_empty() {
+                    markers.push(format!("{PRINTS}{}", Vec::from_iter(missing).join("\n")));
                 }
+                instrument_pipeline(&mut action.pipe, &mut names.mentioned);
             }
             Node::If(branch) | Node::With(branch) | Node::Range(branch) => {
-                instrument(&mut branch.body, variables)?;
+                instrument_pipeline(&mut branch.pipe, &mut names.mentioned);
+                if is_range {
+                    branch.pipe.commands.push(argument_call(branch.pos, None));
+                }
+                instrument(&mut branch.body, names)?;
                 if let Some(body) = &mut branch.else_body {
-                    instrument(body, variables)?;
+                    instrument(body, names)?;
                 }
             }
             Node::Template(_) => return Err(unsupported(line)),
@@ -162,30 +223,97 @@ fn instrument(list: &mut ListNode, variables: &mut Variables) -> Result<()> {
     Ok(())
 }
 
-/// Returns the names of the values that become part of a pipeline's result.
-fn used_values(pipe: &PipeNode, variables: &Variables) -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
+/// Passes each argument of a function through [`ARGUMENT`], and collects the names of values.
+fn instrument_pipeline(pipe: &mut PipeNode, mentioned: &mut BTreeSet<String>) {
+    for mut command in std::mem::take(&mut pipe.commands) {
+        let pos = command.pos;
+        mentioned.extend(indexed_key(&command).map(str::to_owned));
+        for expression in &mut command.args {
+            instrument_expression(expression, mentioned);
+        }
+        if let [Expr::Identifier(_, function), arguments @ ..] = &mut command.args[..]
+            // This function only looks up a value, however large the map is.
+            && function != "index"
+        {
+            for argument in arguments {
+                let inner = std::mem::replace(argument, Expr::Nil(pos));
+                let call = PipeNode {
+                    pos,
+                    decl: Vec::new(),
+                    commands: vec![argument_call(pos, Some(inner))],
+                    is_assign: false,
+                };
+                *argument = Expr::Pipe(pos, call);
+            }
+        }
+        if !pipe.commands.is_empty() {
+            pipe.commands.push(argument_call(pos, None));
+        }
+        pipe.commands.push(command);
+    }
+}
+
+fn instrument_expression(expression: &mut Expr, mentioned: &mut BTreeSet<String>) {
+    match expression {
+        Expr::Field(_, fields) | Expr::Variable(_, _, fields) => {
+            mentioned.extend(fields.first().map(ToString::to_string));
+        }
+        Expr::Chain(_, inner, fields) => {
+            mentioned.extend(fields.first().map(ToString::to_string));
+            instrument_expression(inner, mentioned);
+        }
+        Expr::Pipe(_, inner) => instrument_pipeline(inner, mentioned),
+        _ => {}
+    }
+}
+
+/// Returns a call of [`ARGUMENT`]. Without an argument, it gets the result of the previous command.
+fn argument_call(pos: Pos, argument: Option<Expr>) -> CommandNode {
+    let function = Expr::Identifier(pos, ARGUMENT.into());
+    let args = [function].into_iter().chain(argument).collect();
+    CommandNode { pos, args }
+}
+
+/// Returns the key of a command such as `index . "my-name"`.
+fn indexed_key(command: &CommandNode) -> Option<&str> {
+    match &command.args[..] {
+        [Expr::Identifier(_, function), _, Expr::String(_, key)] if function == "index" => {
+            Some(key)
+        }
+        _ => None,
+    }
+}
+
+/// Returns the first names of the missing values that become part of a pipeline's result.
+fn missing_values(pipe: &PipeNode, names: &Names<'_>) -> BTreeSet<String> {
+    let if_missing = |name: &str| {
+        let missing = !names.given.contains_key(name);
+        BTreeSet::from_iter(missing.then(|| truncate(name, MAX_NAME_BYTES)))
+    };
+    let mut missing = BTreeSet::new();
     for command in &pipe.commands {
-        match &command.args[..] {
-            [Expr::Identifier(_, function), ..] if TESTS.contains(&function.as_str()) => {
-                names.clear();
+        match (indexed_key(command), &command.args[..]) {
+            (Some(key), _) => missing.extend(if_missing(key)),
+            (_, [Expr::Identifier(_, function), ..]) if TESTS.contains(&function.as_str()) => {
+                missing.clear();
             }
-            [Expr::Identifier(_, function), _, Expr::String(_, key)] if function == "index" => {
-                names.insert(key.to_string());
-            }
-            args => names.extend(args.iter().flat_map(|arg| match arg {
-                Expr::Variable(_, name, fields) if fields.is_empty() => {
-                    variables.get(name.as_str()).cloned().unwrap_or_default()
+            (_, args) => missing.extend(args.iter().flat_map(|arg| {
+                match arg {
+                    Expr::Variable(_, name, fields) if fields.is_empty() => names
+                        .variables
+                        .get(name.as_str())
+                        .cloned()
+                        .unwrap_or_default(),
+                    Expr::Field(_, fields) | Expr::Variable(_, _, fields) => {
+                        fields.iter().flat_map(|name| if_missing(name)).collect()
+                    }
+                    Expr::Pipe(_, inner) => missing_values(inner, names),
+                    _ => BTreeSet::new(),
                 }
-                Expr::Field(_, fields) | Expr::Variable(_, _, fields) => {
-                    fields.iter().map(ToString::to_string).collect()
-                }
-                Expr::Pipe(_, inner) => used_values(inner, variables),
-                _ => BTreeSet::new(),
             })),
         }
     }
-    names
+    missing.into_iter().take(MAX_NAMES).collect()
 }
 
 fn line(node: &Node) -> usize {
@@ -206,18 +334,6 @@ fn unsupported(line: usize) -> anyhow::Error {
     at_line(line, reason)
 }
 
-/// Returns its argument, but a map without the keys that [`render`] has added for missing values.
-fn only_defined(arguments: &[Value], defined: &BTreeSet<String>) -> Value {
-    match arguments.first() {
-        Some(Value::Map(values)) => {
-            let mut values = BTreeMap::clone(values);
-            values.retain(|key, _| defined.contains(&**key));
-            Value::Map(Arc::new(values))
-        }
-        other => other.cloned().unwrap_or(Value::Nil),
-    }
-}
-
 /// The function `index` of Go, in which a missing value is an empty string too.
 fn index(arguments: &[Value]) -> gotmpl::Result<Value> {
     let mut found = arguments.first().cloned().unwrap_or(Value::Nil);
@@ -230,30 +346,28 @@ fn index(arguments: &[Value]) -> gotmpl::Result<Value> {
     })
 }
 
-/// The rendered text, the line that is being rendered, and the names of the printed values.
+/// The rendered text, and what the markers have said.
 #[derive(Default)]
 struct Output {
     text: String,
+    /// The line that is being rendered.
     line: usize,
-    printed: BTreeSet<String>,
-}
-
-impl Output {
-    fn finish(mut self, given: &BTreeMap<String, String>) -> Rendered {
-        self.printed.retain(|name| !given.contains_key(name));
-        Rendered {
-            text: self.text,
-            missing: self.printed,
-        }
-    }
+    /// The number of nodes so far.
+    nodes: usize,
+    /// The names of the missing values that were printed.
+    missing: BTreeSet<String>,
 }
 
 impl fmt::Write for Output {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         if let Some(line) = text.strip_prefix(LINE) {
             self.line = line.parse().map_err(|_| fmt::Error)?;
-        } else if let Some(name) = text.strip_prefix(PRINTS) {
-            self.printed.insert(name.to_owned());
+            self.nodes += 1;
+            if self.nodes > MAX_NODES {
+                return Err(fmt::Error);
+            }
+        } else if let Some(names) = text.strip_prefix(PRINTS) {
+            self.missing.extend(names.lines().map(str::to_owned));
         } else if self.text.len() + text.len() > MAX_OUTPUT_BYTES {
             return Err(fmt::Error);
         } else {

@@ -6,6 +6,8 @@ mod images;
 mod outputs;
 mod overlays;
 mod redaction;
+mod release_files;
+mod safe_defaults;
 mod steps;
 mod tool_runs;
 
@@ -18,7 +20,8 @@ use super::customize::customize;
 use super::fs::{create_directory, entries, set_mode};
 use super::prepare::prepare;
 use super::report::{BuildReport, hex};
-use super::root::{Root, is_kairos};
+use super::root::Root;
+use super::system::is_kairos;
 use super::*;
 use crate::plan::Plan;
 use crate::testing::{artifact, settings};
@@ -94,6 +97,17 @@ impl Sandbox {
 fn plan(spec: &str) -> Plan {
     let artifact: OSArtifact = artifact("my", spec);
     crate::plan::plan(&artifact, &settings()).unwrap()
+}
+
+/// Returns the forms in which editors and Windows save a text.
+fn saved_forms(text: &str) -> [Vec<u8>; 4] {
+    let crlf = text.replace('\n', "\r\n");
+    let with_mark = format!("\u{feff}{crlf}");
+    let utf16 = with_mark
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    [text.into(), crlf.into(), with_mark.into(), utf16]
 }
 
 const TEMPLATE: &str = "{baseImageDockerfile: {name: d}, dockerfileTemplateValuesFrom: {name: v},

@@ -20,7 +20,7 @@ fn failures_are_explained_without_secrets() {
             (
                 "failing-run",
                 &*run,
-                "is broken && false\": exit status 1, after the output: 42 is broken",
+                "an instruction RUN failed: exit status 1, after the output: 42 is broken",
             ),
             ("wrong-tag", wrong_tag, "no-such-tag"),
         ] {

@@ -1,11 +1,13 @@
 //! Applies the manifests in the older, flat form, creates the objects that they reference, and
 //! reads back the build output. `serving.rs` tests the manifest that uploads to a web server.
 
+use api_types::osartifact::ArtifactPhase;
 use futures::future::FutureExt as _;
 use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::fixture::{Fixture, run_all};
+use super::images::KAIROS;
 use super::site::Load::ManyBuilds;
 use super::site::shared;
 
@@ -42,12 +44,17 @@ root() {
 }
 root advanced-build-artifacts/advanced-build.iso
 grep 'linux /boot/kernel' /tmp/iso/boot/grub2/grub.cfg
+grep 'set timeout=5' /tmp/iso/boot/grub2/grub.cfg
 grep 'hostname: advanced' /tmp/iso/config.yaml
+grep '"passwd": "!"' /tmp/root/system/oem/89_live_system.yaml
 grep 'IMAGE_ID="opensuse-leap-15.6"' /tmp/root/usr/lib/os-release
 grep docker /tmp/root/opt/docker
 grep k3s /tmp/root/opt/k3s
 root custom-build-artifacts/custom-build.iso
 grep 'Version: 2.0.0' /tmp/root/etc/build-info
+debugfs -R 'cat /cloud-config.yaml' cloud-artifacts/cloud.raw | grep 'lock_passwd: true'
+test -e net-artifacts/net.squashfs.public
+test ! -e advanced-build-artifacts/advanced-build.iso.public
 "#;
 
 #[test]
@@ -58,10 +65,8 @@ fn flat_manifests_are_built() {
         create_referenced_objects(fixture).await;
         let mut builds = Vec::new();
         for text in MANIFESTS {
-            // The checksum of such a large disk would take long. The third bundle gets a warning.
-            let text = text
-                .replace("diskSize: \"10G\"", "diskSize: \"100M\"")
-                .replace("[docker, k3s]", "[docker, k3s, script]");
+            // The checksum of such a large disk would take long.
+            let text = text.replace("diskSize: \"10G\"", "diskSize: \"100M\"");
             for object in cluster.apply_yaml(&text).await.unwrap() {
                 let types = object.types.as_ref();
                 if types.is_some_and(|types| types.kind == "OSArtifact") {
@@ -75,14 +80,17 @@ fn flat_manifests_are_built() {
         run_all(builds, FILES.len()).await;
         fixture.read_volumes("read-older-files", SCRIPT).await;
         let warnings = fixture.end_ready("advanced-build").await.warnings;
-        for expected in ["grubConfig has no boot entry", "their /run.sh: script."] {
-            assert!(
-                warnings
-                    .iter()
-                    .any(|warning| warning.message.contains(expected)),
-                "{warnings:?}"
-            );
-        }
+        let about_grub = warnings
+            .iter()
+            .find(|warning| warning.message.contains("GRUB"));
+        assert_eq!(about_grub, None);
+
+        let spec = json!({"imageName": KAIROS, "iso": true, "bundles": ["script"]});
+        fixture.create("script-bundle", spec).await;
+        let status = fixture.end("script-bundle").await;
+        assert_eq!(status.phase, Some(ArtifactPhase::Error), "{status:#?}");
+        let message = status.message.unwrap();
+        assert!(message.contains("their /run.sh: script."), "{message}");
     });
 }
 

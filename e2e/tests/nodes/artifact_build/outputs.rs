@@ -30,6 +30,8 @@ for name in a b; do
   xorriso -osirrox on -indev $files/$name.iso -extract / iso-files
   grep cloud-config-of-$name iso-files/config.yaml
   unsquashfs -quiet -no-xattrs -dest iso iso-files/rootfs.squashfs
+  rm iso/system/oem/89_live_system.yaml
+  test -e pushed/system || rmdir iso/system/oem iso/system
   unsquashfs -quiet -no-xattrs -dest netboot $files/$name.squashfs
   mkdir disk; debugfs -R 'rdump / disk' $files/$name.raw
   rm -r disk/lost+found disk/cloud-config.yaml

@@ -1,5 +1,5 @@
 //! Tests `deploy/nginx` and the upload exporter from the Go operator's README: uploads through the
-//! Service, and downloads through both the Service and the NodePort, which rejects uploads.
+//! Service, which only exporters may make, and downloads through the Service and the NodePort.
 
 use std::path::Path;
 
@@ -7,6 +7,7 @@ use api_types::osartifact::OSArtifactStatus;
 use e2e::cluster::Cluster;
 use e2e::nodes::Node;
 use e2e::objects;
+use e2e::operator::Spec;
 use e2e::wait::{TIMEOUT, eventually};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Pod, Service};
@@ -15,6 +16,7 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
 use super::fixture::{Fixture, sha256};
+use super::images::KAIROS;
 use super::site::Load::FewBuilds;
 use super::site::shared;
 
@@ -40,7 +42,36 @@ struct Server<'a> {
     fixture: &'a Fixture,
     /// Address of the NodePort, without a path. Clients outside of the cluster use it.
     address: String,
+    password: String,
 }
+
+/// The Service of the chart, for a controller that runs beside the control plane.
+const UPLOAD_CHECK: &str = "apiVersion: v1
+kind: Service
+metadata: {name: artifact-controller, namespace: kairos-operator}
+spec: {ports: [{name: upload-check, port: 8081}]}
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata:
+  name: artifact-controller
+  namespace: kairos-operator
+  labels: {kubernetes.io/service-name: artifact-controller}
+addressType: IPv4
+endpoints: [{addresses: [10.99.0.1], conditions: {ready: true}}]
+ports: [{name: upload-check, port: 8081}]
+";
+/// An exporter's script. It replaces a public file, and interrupts two uploads whose announced size
+/// is far above the default limit of nginx, which would answer with 413.
+const UPLOADS: &str = r#"
+put() { printf "$2" > /tmp/file; curl -fsS -T /tmp/file "http://kairos-operator-nginx/$1"; }
+put kept.iso old; put kept.iso.public ''; put kept.iso whole
+put page.html '<p>'; put page.html.public ''
+for name in kept.iso half.iso; do
+  curl -sS --max-time 10 -X PUT -H 'Content-Length: 10000000000' --data half \
+    "http://kairos-operator-nginx/$name" || true
+done
+"#;
 
 /// Installs the file server from `deploy/nginx` and tests it.
 #[test]
@@ -51,7 +82,9 @@ fn files_are_served() {
         let node = site.node();
         let server = install(cluster, fixture, node).await;
         downloads_match_uploads(&server).await;
-        outside_uploads_are_rejected(&server).await;
+        export(&server, UPLOADS).await;
+        replaced_file_needs_password(&server).await;
+        other_uploads_are_rejected(&server).await;
         interrupted_upload_leaves_no_partial_file(&server).await;
         copy_role_suffices_and_hides_secrets(&server).await;
         root_owned_volume_is_explained(&server).await;
@@ -80,6 +113,14 @@ async fn root_owned_volume_is_explained(server: &Server<'_>) {
 
 /// Installs the server and waits until it answers.
 async fn install<'a>(cluster: &'a Cluster, fixture: &'a Fixture, node: &Node) -> Server<'a> {
+    // A standby answers, because the site's own controller is outside the cluster's network.
+    let standby = Spec::new("artifact-controller")
+        .identity("upload-check")
+        .arguments(["--upload-check-address=10.99.0.1:8081"]);
+    let standby = standby.process(cluster, cluster.inner_url()).await.unwrap();
+    let network = cluster.network_namespace().unwrap();
+    cluster.spawn(standby.network_namespace(network)).unwrap();
+    cluster.apply_yaml(UPLOAD_CHECK).await.unwrap();
     volume(fixture, node).await;
     for text in MANIFESTS {
         cluster
@@ -96,7 +137,17 @@ async fn install<'a>(cluster: &'a Cluster, fixture: &'a Fixture, node: &Node) ->
     let services: Api<Service> = Api::namespaced(fixture.client.clone(), &fixture.namespace);
     let spec = services.get(FOR_READING).await.unwrap().spec.unwrap();
     let port = spec.ports.unwrap()[0].node_port.unwrap();
+    let reader = json!({
+        "containers": [{
+            "name": "read", "image": "busybox", "command": ["cat", "/files/.password"],
+            "volumeMounts": [{"name": "files", "mountPath": "/files"}],
+        }],
+        "restartPolicy": "Never",
+        "volumes": [{"name": "files", "persistentVolumeClaim": {"claimName": NAME}}],
+    });
+    let password = fixture.run("read-password", reader).await;
     let server = Server {
+        password: password.trim().to_owned(),
         cluster,
         fixture,
         address: format!("http://{}:{port}", node.address()),
@@ -177,23 +228,45 @@ fn iso_checksum(status: &OSArtifactStatus) -> String {
         .clone()
 }
 
-/// Anyone who reaches a node could otherwise replace the images that others boot.
-async fn outside_uploads_are_rejected(server: &Server<'_>) {
-    server.put("own.iso", "ours", 4).await;
-    let url = format!("{}/own.iso", server.address);
+/// Builds an artifact whose exporter runs this script.
+async fn export(server: &Server<'_>, script: &str) {
+    let container = json!({"name": "upload", "image": CURL, "command": ["sh", "-ec", script]});
+    let exporter = json!({"template": {"spec": {"containers": [container]}}});
+    let spec = json!({"imageName": KAIROS, "iso": true, "exporters": [exporter]});
+    server.fixture.create("uploads", spec).await;
+    server.fixture.end_ready("uploads").await;
+}
+
+async fn replaced_file_needs_password(server: &Server<'_>) {
+    let error = server.get("kept.iso").await.unwrap_err().to_string();
+    assert!(error.contains("401"), "{error}");
+    assert_eq!(server.get_private("kept.iso").await.unwrap(), b"whole");
+    let url = format!("{}/page.html", server.address);
+    let call = ["curl", "-fsS", "-w", " %{content_type}", &url];
+    let page = server.cluster.within_network(&call).await.unwrap();
+    assert_eq!(page, b"<p> application/octet-stream");
+}
+
+/// Anyone who reaches a node, and any Pod, could otherwise replace the images that others boot.
+async fn other_uploads_are_rejected(server: &Server<'_>) {
+    let url = format!("{}/kept.iso", server.address);
     let call = ["curl", "-fsS", "-X", "PUT", "--data", "theirs", &url];
     let uploaded = server.cluster.within_network(&call).await;
     assert!(uploaded.is_err(), "the upload was taken");
-    assert_eq!(server.get("own.iso").await.unwrap(), b"ours");
+    let url = format!("http://{NAME}/kept.iso");
+    let command = ["curl", "-sS", "-X", "PUT", "--data", "theirs", &url];
+    let spec = json!({
+        "containers": [{"name": "put", "image": CURL, "command": command}],
+        "restartPolicy": "Never",
+    });
+    let log = server.fixture.run("no-exporter", spec).await;
+    assert!(log.contains("Only a running exporter"), "{log}");
+    assert_eq!(server.get_private("kept.iso").await.unwrap(), b"whole");
 }
 
 /// An interrupted upload must neither create a file nor replace an existing file.
 async fn interrupted_upload_leaves_no_partial_file(server: &Server<'_>) {
-    server.put("kept.iso", "whole", 5).await;
-    assert_eq!(server.get("kept.iso").await.unwrap(), b"whole");
     for name in ["kept.iso", "half.iso"] {
-        // Far above the default limit of nginx, which would answer with 413.
-        server.put(name, "half", 10_000_000_000).await;
         // The server logs a request at its end, with code 400 if the body was incomplete.
         let noted = format!("\"PUT /{name} HTTP/1.1\" 400");
         eventually("the server has noticed", async || {
@@ -201,8 +274,12 @@ async fn interrupted_upload_leaves_no_partial_file(server: &Server<'_>) {
         })
         .await;
     }
-    assert_eq!(server.get("kept.iso").await.unwrap(), b"whole");
-    let error = server.get("half.iso").await.unwrap_err().to_string();
+    assert_eq!(server.get_private("kept.iso").await.unwrap(), b"whole");
+    let error = server
+        .get_private("half.iso")
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("404"), "{error}");
     let listing = String::from_utf8(server.get("").await.unwrap()).unwrap();
     assert!(!listing.contains("half"), "{listing}");
@@ -218,20 +295,13 @@ impl Server<'_> {
         self.cluster.get(&format!("{}/{path}", self.address)).await
     }
 
-    /// Sends `body` to the port for uploads, with `length` as its Content-Length. If `body` is
-    /// shorter, this is an interrupted upload.
-    async fn put(&self, path: &str, body: &str, length: u64) {
-        let host = self.pod().await.status.unwrap().pod_ip.unwrap();
-        let script = format!(
-            "exec 3<>/dev/tcp/{host}/8080; printf 'PUT /{path} HTTP/1.1\\r\\n\
-             Host: x\\r\\nConnection: close\\r\\n\
-             Content-Length: {length}\\r\\n\\r\\n{body}' >&3; test {length} -gt {} || cat <&3",
-            body.len()
-        );
+    /// Downloads a file with the password.
+    async fn get_private(&self, path: &str) -> anyhow::Result<Vec<u8>> {
+        let login = format!("kairos:{}", self.password);
+        let url = format!("{}/{path}", self.address);
         self.cluster
-            .within_network(&["bash", "-c", &script])
+            .within_network(&["curl", "-fsS", "-u", &login, &url])
             .await
-            .unwrap();
     }
 
     async fn pod(&self) -> Pod {
@@ -325,7 +395,7 @@ subjects: [{{kind: ServiceAccount, name: copier, namespace: {}}}]
         }
     }
     copied.unwrap();
-    assert_eq!(server.get("copied.txt").await.unwrap(), b"copied");
+    assert_eq!(server.get_private("copied.txt").await.unwrap(), b"copied");
     let rejected = kubectl(split_args("get secrets")).await.unwrap_err();
     assert!(rejected.contains("forbidden"), "{rejected}");
 }

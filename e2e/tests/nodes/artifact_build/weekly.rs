@@ -113,6 +113,9 @@ fn manifest() -> String {
             "volumes: [{name: context, configMap: {name: kube-root-ca.crt}}]\n  exporters:"
                 .to_owned(),
         ),
+        // The only node is a worker, which the other tests upgrade without the control plane's
+        // rules.
+        ("node-role.kubernetes.io/control-plane", "disk".to_owned()),
         // The test starts the Jobs.
         ("0 3 * * 5", "0 0 29 2 *".to_owned()),
     ]
@@ -159,7 +162,6 @@ async fn set_up(site: &Site) {
         "{PUSHED}/kairos/ubuntu:stable@{}",
         pushed_digest(site).await
     );
-    expected.rollback_on_failure = true;
     assert_eq!(upgrade(site).await.spec, expected);
     assert_eq!(site.fixture.end_ready(ARTIFACT).await.warnings, []);
 }

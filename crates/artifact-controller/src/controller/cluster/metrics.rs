@@ -87,9 +87,9 @@ impl Metrics {
 pub(crate) struct WatchedArtifact {
     /// The metadata.
     pub(crate) metadata: ObjectMeta,
-    /// The fields that the metrics show. Empty if they cannot be read.
+    /// The fields that the metrics and the upload check need. Empty if they cannot be read.
     #[serde(deserialize_with = "status_or_default")]
-    status: OSArtifactStatus,
+    pub(crate) status: OSArtifactStatus,
 }
 
 impl Untrusted for WatchedArtifact {
@@ -102,6 +102,10 @@ impl Untrusted for WatchedArtifact {
                 ("steps", Fields::All),
                 ("conditions", Fields::All),
                 ("artifacts", Fields::Only(&[("bytes", Fields::All)])),
+                (
+                    "exporters",
+                    Fields::Only(&[("index", Fields::All), ("phase", Fields::All)]),
+                ),
             ]),
         ),
     ]);

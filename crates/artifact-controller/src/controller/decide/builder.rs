@@ -284,7 +284,7 @@ fn record_files(
     let disk_size = plan.files.disk_size.as_deref().and_then(mebibytes);
     let needed = report
         .min_disk
-        .filter(|gibibytes| disk_size.unwrap_or(0) >> 10 < *gibibytes);
+        .filter(|gibibytes| disk_size.is_some_and(|size| size >> 10 < *gibibytes));
     let warning = needed.map(|size| {
         format!(
             "The first boot of the disk images needs a disk of {size}Gi. Give the machine such a \

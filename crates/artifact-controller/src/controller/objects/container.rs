@@ -127,10 +127,7 @@ fn environment(plan: &Plan, step: StepName) -> Vec<EnvVar> {
     };
     let mut environment = Vec::new();
     if step == StepName::Prepare {
-        // Serialization of a plan cannot fail.
-        let text = serde_json::to_string(plan).unwrap_or_default();
-        // Escape `$` in the JSON, because Kubernetes would expand `$$` and `$(NAME)`.
-        environment.push(variable(PLAN, &text.replace('$', "\\u0024")));
+        environment.push(variable(PLAN, &plan.to_variable()));
     }
     if step.accesses_registries() {
         let build_env = plan.image.build_env.as_deref().unwrap_or_default();

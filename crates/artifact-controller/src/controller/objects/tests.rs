@@ -241,17 +241,18 @@ fn exporter_runs_near_files() {
 }
 
 #[test]
-fn secret_values_disable_log_fallback() {
-    let policy = |values: &str| {
-        let spec = format!("{{baseImageDockerfile: {{name: d}}, {values} iso: true}}");
+fn secret_instructions_disable_log_fallback() {
+    let policy = |dockerfile: &str| {
+        let spec = format!("image: {{ociSpec: {{{dockerfile}}}}}");
         let pod = pod(&artifact("my", &spec));
         let build = containers(&pod)
             .into_iter()
             .find(|container| container.name == "build-image");
         build.unwrap().termination_message_policy.clone().unwrap()
     };
-    assert_eq!(policy(""), "FallbackToLogsOnError");
-    assert_eq!(policy("dockerfileTemplateValuesFrom: {name: v},"), "File");
+    assert_eq!(policy("inline: FROM a"), "FallbackToLogsOnError");
+    assert_eq!(policy("ref: {name: d}"), "File");
+    assert_eq!(policy("inline: a, templateValuesFrom: {name: v}"), "File");
 }
 
 #[test]
@@ -273,14 +274,13 @@ fn long_artifact_name_goes_into_annotation() {
 }
 
 /// Fields that accept any text.
-const FREE_FORM: [&str; 10] = [
+const FREE_FORM: [&str; 9] = [
     "dockerfile",
     "values",
     "value-name",
     "value",
     "cloud-config",
     "grub",
-    "os-release",
     "secret",
     "importer",
     "exporter",
@@ -294,7 +294,7 @@ fn hostile_strings_stay_in_their_fields() {
         "dockerfileTemplateValuesFrom": {"name": hostile("values")},
         "dockerfileTemplateValues": {hostile("value-name"): hostile("value")},
         "cloudConfigRef": {"name": hostile("cloud-config")},
-        "grubConfig": hostile("grub"), "osRelease": hostile("os-release"),
+        "grubConfig": hostile("grub"),
         "imagePullSecrets": [{"name": hostile("secret")}],
         "importers": [container("importer")],
         "exporters": [{"template": {"spec": {"containers": [container("exporter")]}}}],
@@ -325,7 +325,6 @@ fn hostile_strings_stay_in_their_fields() {
     .dockerfile.templateValuesFrom.name is values
     .files.cloudConfigRef.name is cloud-config
     .files.grubConfig is grub
-    .files.osRelease is os-release
     .pullSecrets[0].name is secret
     "#);
     let job = job(artifact, &settings());

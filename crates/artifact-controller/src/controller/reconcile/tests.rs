@@ -200,21 +200,9 @@ async fn healthy_build_publishes_one_event_per_transition() {
 }
 
 #[tokio::test]
-async fn disk_without_cloud_config_warns_of_password() {
+async fn disk_without_cloud_config_has_no_warning() {
     let (_, status) = ready("{imageName: a, cloudImage: true}").await;
-    assert_eq!(warning_reasons(&status), json!(["DefaultPassword"]));
-    assert!(
-        status
-            .message
-            .unwrap()
-            .contains("1 warning in status.warnings")
-    );
-    for spec in [
-        ISO,
-        "{imageName: a, cloudImage: true, cloudConfigRef: {name: c}}",
-    ] {
-        assert_eq!(ready(spec).await.1.warnings, []);
-    }
+    assert_eq!(status.warnings, []);
 }
 
 #[tokio::test]
@@ -274,19 +262,4 @@ async fn push_finishes_build_and_its_failure_keeps_files() {
     let status = world.settle().await;
     assert_eq!(status.image.as_deref(), Some("r.io/a@sha256:01"));
     assert_eq!(warning_reasons(&status), json!(["ImageReused"]));
-}
-
-/// The API server rejects a spec that has fields of both forms.
-#[tokio::test]
-async fn password_warning_names_field_of_same_form() {
-    for (spec, advice) in [
-        ("{imageName: a, cloudImage: true}", "Set cloudConfigRef "),
-        (
-            "{image: {ref: a}, artifacts: {cloudImage: true}}",
-            "Set artifacts.cloudConfigRef ",
-        ),
-    ] {
-        let warnings = World::new(spec).settle().await.warnings;
-        assert!(warnings[0].message.contains(advice), "{warnings:?}");
-    }
 }

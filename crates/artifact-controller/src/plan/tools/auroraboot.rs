@@ -29,28 +29,43 @@ fn root() -> String {
     format!("dir:{}", paths::ROOT)
 }
 
-/// Builds [`paths::ISO_FILE`].
+/// The directories whose files AuroraBoot adds to an ISO.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Overlays<'a> {
+    /// For the top of the ISO.
+    pub(crate) iso: Option<&'a str>,
+    /// For the system on it.
+    pub(crate) root: Option<&'a str>,
+}
+
+/// Returns a cloud config as a template of AuroraBoot that renders to the same text.
+pub(crate) fn escape_template(cloud_config: &str) -> String {
+    cloud_config.replace("[[[", r#"[[[ "[[[" ]]]"#)
+}
+
+/// Builds an ISO named [`paths::ISO_NAME`] in a directory.
 pub(crate) fn build_iso(
+    directory: &str,
     cloud_config: Option<&str>,
-    overlay: Option<&str>,
+    overlays: Overlays<'_>,
     arch: Option<&str>,
 ) -> Argv {
     CommandLine::new(&["auroraboot", "build-iso"])
         // At any other level, it discards the errors of mksquashfs and xorriso.
         .flag("--loglevel", "debug")
         .flag("--override-name", paths::ISO_NAME)
-        .flag("--output", paths::ISO)
+        .flag("--output", directory)
         .flag_if("--cloud-config", cloud_config)
-        .flag_if("--overlay-iso", overlay)
+        .flag_if("--overlay-iso", overlays.iso)
+        .flag_if("--overlay-rootfs", overlays.root)
         .flag_if("--arch", arch)
         .positional(&[&root()])
 }
 
-/// Extracts kernel, initrd and root file system from [`paths::ISO_FILE`]. The target directory must
-/// exist.
-pub(crate) fn netboot() -> Argv {
+/// Extracts kernel, initrd and root file system from an ISO. The target directory must exist.
+pub(crate) fn netboot(iso: &str) -> Argv {
     CommandLine::new(&["auroraboot", "netboot"]).positional(&[
-        paths::ISO_FILE,
+        iso,
         paths::NETBOOT,
         paths::NETBOOT_NAME,
     ])
@@ -58,13 +73,14 @@ pub(crate) fn netboot() -> Argv {
 
 /// Builds a signed image of this type in a directory from the root file system, with the keys in
 /// [`paths::KEYS`].
-pub(crate) fn uki(output_type: &str, directory: &str, overlay: Option<&str>) -> Argv {
+pub(crate) fn uki(output_type: &str, directory: &str, overlays: Overlays<'_>) -> Argv {
     let key = |name: &str| format!("{}/{name}", paths::KEYS);
     CommandLine::new(&["auroraboot", "build-uki"])
         .flag("--name", paths::UKI_NAME)
         .flag("--output-dir", directory)
         .flag("--output-type", output_type)
-        .flag_if("--overlay-iso", overlay)
+        .flag_if("--overlay-iso", overlays.iso)
+        .flag_if("--overlay-rootfs", overlays.root)
         .flag("--public-keys", paths::KEYS)
         .flag("--tpm-pcr-private-key", &key("tpm2-pcr-private.pem"))
         .flag("--sb-key", &key("db.key"))
@@ -73,10 +89,10 @@ pub(crate) fn uki(output_type: &str, directory: &str, overlay: Option<&str>) -> 
 }
 
 /// Builds a raw disk in [`paths::DISK`]. AuroraBoot chooses the file name. A setting is a key below
-/// `disk` with its value.
-pub(crate) fn disk(settings: &[String], cloud_config: Option<&str>, arch: Option<&str>) -> Argv {
+/// `disk` with its value. Without a cloud config, AuroraBoot would set the password `kairos`.
+pub(crate) fn disk(settings: &[String], arch: Option<&str>) -> Argv {
     let mut call = CommandLine::new(&["auroraboot"])
-        .flag_if("--cloud-config", cloud_config)
+        .flag("--cloud-config", paths::CLOUD_CONFIG_TEMPLATE)
         .flag("--set", "disk.efi=true")
         .flag("--set", "disable_netboot=true")
         .flag("--set", "disable_http_server=true")

@@ -40,6 +40,7 @@ pub(crate) fn build(
     context: &str,
     tag: &str,
     inputs: &OciSpec,
+    omits_history: bool,
     pull: &Pull<'_>,
 ) -> Argv {
     let mut call = buildah("build")
@@ -47,6 +48,7 @@ pub(crate) fn build(
         // In the default format, the instruction SHELL does nothing.
         .flag("--format", "docker")
         .switch_if("--layers=false", true)
+        .switch_if("--omit-history", omits_history)
         .flag("--ulimit", FILE_LIMIT)
         .flag("--ulimit", PROCESS_LIMIT)
         .flag("--file", dockerfile)

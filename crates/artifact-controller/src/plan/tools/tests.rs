@@ -280,6 +280,7 @@ fn images_use_docker_format() {
         ".",
         "my",
         &OciSpec::default(),
+        false,
         &Pull::default(),
     );
     let format = build.iter().skip_while(|word| *word != "--format").nth(1);

@@ -14,28 +14,63 @@ fn check_cloud_config(formats: &str, text: &str) -> Result<String, String> {
     prepare(&sandbox.layout, &plan).map_err(|error| error.to_string())
 }
 
+const IN_SECRET: &str = "/kairos/cloud-config/cloud-config.yaml";
+const DISK: &str = "{imageName: a, cloudImage: true, cloudConfigRef: {name: c}}";
+
 #[test]
-fn suspicious_input_warns() {
-    let spec =
-        "{imageName: a, iso: true, cloudConfigRef: {name: c}, imagePullSecrets: [{name: s}]}";
-    let config = "/kairos/cloud-config/cloud-config.yaml";
-    for (text, expected) in [
-        ("users: []", "Kairos ignores its users"),
-        ("#cloud-config\na: '[[[ .X ]]]'", "contains \"[[[\""),
-        (
-            "## template: jinja\n#cloud-config \nusers: []",
-            "The pull Secret \"s\" is missing",
-        ),
+fn missing_pull_secret_warns() {
+    let plan = plan("{imageName: a, iso: true, imagePullSecrets: [{name: s}]}");
+    let warnings = prepare(&Sandbox::new(&[]).layout, &plan).unwrap();
+    assert!(
+        warnings.contains("The pull Secret \"s\" is missing"),
+        "{warnings}"
+    );
+}
+
+#[test]
+fn empty_or_undecodable_config_fails() {
+    for (bytes, expected) in [(&b" \n"[..], "is empty"), (b"name: Ren\xe9", "as UTF-8")] {
+        let sandbox = Sandbox::new(&[]);
+        sandbox.write(IN_SECRET, bytes);
+        let error = prepare(&sandbox.layout, &plan(DISK)).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn saved_config_gets_header_that_kairos_finds() {
+    for (start, expected) in [
+        ("## template: jinja\n#cloud-config \n", ""),
+        ("", "#cloud-config\n"),
+        ("---\n#cloud-config\n", "#cloud-config\n"),
+        ("# cloud-config\n", "#cloud-config\n"),
+        ("#kairos-config\n", "#cloud-config\n"),
     ] {
-        let warnings = prepare(&Sandbox::new(&[(config, text)]).layout, &plan(spec)).unwrap();
-        assert!(warnings.contains(expected), "{warnings}");
-        assert_eq!(
-            warnings.matches("The cloud config").count(),
-            usize::from(!text.starts_with("##"))
+        let text = format!("{start}users:\n- name: rené\n");
+        for bytes in saved_forms(&text) {
+            let sandbox = Sandbox::new(&[]);
+            sandbox.write(IN_SECRET, bytes);
+            assert_eq!(prepare(&sandbox.layout, &plan(DISK)).unwrap(), "");
+            let written = sandbox.read(paths::CLOUD_CONFIG).replace('\r', "");
+            assert_eq!(written, format!("{expected}{text}"));
+        }
+    }
+}
+
+#[test]
+fn config_that_kairos_ignores_fails_with_line() {
+    for text in [
+        "a: b\n\t\nc: d\n",
+        "users:\n- groups: horse\n",
+        "a: b\n--- horse\n",
+        "a: '[[[ horse'\nhostname: {{ .Name }}\n",
+    ] {
+        let error = check_cloud_config("cloudImage: true", text).unwrap_err();
+        assert!(
+            error.contains("line 3") && !error.contains("horse"),
+            "{error}"
         );
     }
-    let error = prepare(&Sandbox::new(&[(config, " \n")]).layout, &plan(spec)).unwrap_err();
-    assert!(error.to_string().contains("is empty"), "{error}");
 }
 
 #[test]
@@ -51,7 +86,9 @@ fn invalid_yaml_fails_without_being_quoted() {
         "hostname: edge-{{ trunc 4 .MachineID }}",
         "k3s:\n  args: [\n    a,\n  ]\n",
         "args: [\n  a\n]\n",
-        "a: &a {1: .inf}\nb:\n  <<: *a\n---\nc: !!binary aGk=\n",
+        "a: &a {1: .inf}\nb:\n  <<: *a\nc: !!binary aGk=\n---\n",
+        "a: 'b'# comment\n",
+        &format!("a: b\n{}c: d\n", "# comment\n".repeat(100)),
     ] {
         assert_eq!(
             check_cloud_config("iso: true", text),

@@ -111,6 +111,95 @@ fn base_image_allows_only_instructions_without_from() {
 }
 
 #[test]
+fn saved_instructions_are_embedded_alike() {
+    let spec = "{image: {buildOptions: {version: v1, baseImage: a}, ociSpec: {ref: {name: d}}}}";
+    for (text, expected) in [
+        ("RUN echo é\n", "\nRUN echo é\nUSER 0\n"),
+        (
+            "RUN sql 'select \\ \n\n# why\n from t'\n",
+            " from t'\nUSER 0\n",
+        ),
+        (
+            "RUN sql << END\nselect 1\nfrom t\nEND\n",
+            "\nfrom t\nEND\nUSER 0\n",
+        ),
+        ("COPY <<'1 a' <<_ /\nfrom\n1 a\nfrom\n_\n", "\n_\nUSER 0\n"),
+        ("RUN a \\\n  b \\\n# c\n\n", "\n  b\nUSER 0\n"),
+        ("# escape=`\nRUN a `\n from\n", "# escape=`\nFROM "),
+    ] {
+        for bytes in saved_forms(text) {
+            let sandbox = Sandbox::new(&[]);
+            sandbox.write("/kairos/dockerfile/Dockerfile", bytes);
+            let converted = sandbox.prepared(spec).read(paths::CONVERT_DOCKERFILE);
+            assert!(converted.contains(expected), "{text:?}: {converted}");
+        }
+    }
+}
+
+#[test]
+fn saved_value_matches_or_warns() {
+    let template = "FROM a{{ if eq .Site \"köln\" }}:site{{ end }}";
+    for (value, image, warning) in [
+        ("köln", "FROM a:site", ""),
+        ("köln\n", "FROM a", "an instruction: Site."),
+    ] {
+        for bytes in saved_forms(value) {
+            let sandbox = Sandbox::new(&[
+                ("/kairos/dockerfile/Dockerfile", template),
+                ("/kairos/values/Unused", "a\n"),
+            ]);
+            sandbox.write("/kairos/values/Site", bytes);
+            sandbox.write("/kairos/values/keystore", b"\xfe\xed\xfe\xed");
+            let message = prepare(&sandbox.layout, &plan(TEMPLATE)).unwrap();
+            assert_eq!(sandbox.read(paths::DOCKERFILE), image);
+            assert!(message.contains(warning), "{message}");
+            assert_eq!(message.is_empty(), warning.is_empty(), "{message}");
+        }
+    }
+}
+
+#[test]
+fn expensive_template_names_its_limit() {
+    let doubled = |call: &str| {
+        format!("{{{{ $x := `\\` }}}}{{{{ range 25 }}}}{{{{ $x = {call} }}}}{{{{ end }}}}")
+    };
+    for (template, limit) in [
+        (doubled("print $x $x"), "16777216 bytes"),
+        (doubled("$x | js"), "16777216 bytes"),
+        (doubled("printf `%[1]s%[1]s` $x"), "16777216 bytes"),
+        (
+            format!("{{{{ $x := printf `{}` 1 }}}}", "%65000[1]d".repeat(300)),
+            "16777216 bytes",
+        ),
+        (
+            format!(
+                "{{{{ range 60000 }}}}{}{{{{ end }}}}",
+                "{{ $x := 1 }}".repeat(20)
+            ),
+            "1000000 actions",
+        ),
+        ("{{ 1 }}".repeat(20_001), "20000 actions"),
+    ] {
+        let sandbox = Sandbox::new(&[("/kairos/dockerfile/Dockerfile", &template)]);
+        let plan = plan("image: {ociSpec: {ref: {name: d}}}");
+        let error = prepare(&sandbox.layout, &plan).unwrap_err().to_string();
+        assert!(error.contains(limit), "{template:.60}: {error}");
+    }
+}
+
+#[test]
+fn spec_beyond_size_of_variable_is_invalid() {
+    for (bytes, is_valid) in [(120_000, true), (140_000, false)] {
+        let value = "a".repeat(bytes);
+        let spec =
+            format!("image: {{ociSpec: {{inline: FROM a, templateValues: {{A: {value}}}}}}}");
+        let error = crate::plan::plan(&artifact("my", &spec), &settings()).err();
+        assert_eq!(error.is_none(), is_valid);
+        assert!(error.is_none_or(|error| error.0.contains("128 KiB")));
+    }
+}
+
+#[test]
 fn inline_template_renders_and_secrets_are_redacted() {
     let sandbox = Sandbox::new(&[("/kairos/build-secrets/token", "correct horse\n")]).prepared(
         "image: {ociSpec: {inline: 'FROM {{ .Base }}', templateValues: {Base: a},

@@ -12,6 +12,7 @@ fn collect_hashes_new_files_and_removes_old() {
         ("/build/scratch/iso/installer.iso", "abc"),
         ("/artifacts/my.iso", "old"),
         ("/artifacts/previous.iso", "old"),
+        ("/artifacts/previous.iso.public", ""),
         ("/artifacts/previous.iso.sha256", "old"),
         ("/artifacts/my-uki/old", "old"),
         ("/artifacts/other.txt", "mine"),
@@ -24,7 +25,10 @@ fn collect_hashes_new_files_and_removes_old() {
         .map(str::to_owned)
         .into();
     let report = BuildReport::parse(&collect(&sandbox.layout, &plan).unwrap()).unwrap();
-    assert_eq!(sandbox.finished(), "my.iso my.iso.sha256 my.raw other.txt");
+    assert_eq!(
+        sandbox.finished(),
+        "my.iso my.iso.public my.iso.sha256 my.iso.sha256.public my.raw my.raw.public other.txt"
+    );
     let sum = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     assert_eq!(
         (report.files[0].0, report.files[0].sha256()),

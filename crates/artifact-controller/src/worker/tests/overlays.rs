@@ -98,7 +98,7 @@ fn release_fields_override_overlay() {
     );
     assert_eq!(
         read("etc/kairos-release"),
-        "KAIROS_ARCH=amd64\nKAIROS_NAME=mine\nKAIROS_VERSION=v3\n"
+        "KAIROS_ARCH=amd64\nKAIROS_NAME=\"mine\"\nKAIROS_VERSION=\"v3\"\n"
     );
     assert!(
         sandbox.layout.path("/build/rootfs/lib").is_symlink(),
@@ -178,6 +178,6 @@ fn release_word_sets_version_and_release() {
     .unwrap();
     assert_eq!(
         sandbox.read(path),
-        "KAIROS_VERSION=\"v9.0.0\"\nKAIROS_RELEASE=\"v9.0.0\"\n"
+        "KAIROS_RELEASE=\"v9.0.0\"\nKAIROS_VERSION=\"v9.0.0\"\n"
     );
 }

@@ -28,7 +28,7 @@ fn secret_values_are_redacted_on_both_streams() {
     let (error, _) = sandbox.run_logged(&["run", "--omit-instruction", "--", "sh", "-c", script]);
     assert_eq!(
         error,
-        "Error: an instruction failed: 3, after the output: denied: [the value of Password]"
+        "Error: an instruction RUN failed: 3, after the output: denied: [the value of Password]"
     );
 }
 

@@ -5,7 +5,7 @@ use crate::plan::run_option::RunOption;
 use crate::plan::steps::steps;
 
 /// Runs a step of the prepared plan. Returns its error or its termination message.
-fn run_step(sandbox: &Sandbox, name: StepName, script: &str) -> String {
+pub(super) fn run_step(sandbox: &Sandbox, name: StepName, script: &str) -> String {
     let top = sandbox.directory.path().display();
     let options: Vec<String> = steps(&sandbox.layout.plan().unwrap())
         .into_iter()
@@ -218,8 +218,15 @@ fn missing_template_value_warns_only_if_printed() {
     }
 }
 
+/// Does what AuroraBoot does with the menu, and then calls xorriso in the same way.
+const BUILD_ISO: &str = r#"mkdir -p tree/boot/grub2 tools
+echo 'menuentry default { linux /boot/kernel; }' > tree/boot/grub2/grub.cfg
+cp -R build/scratch/overlay-iso/. tree
+ln -s /bin/true tools/xorriso
+PATH=$PWD/build/bin:$PWD/tools:$PATH xorriso -outdev my.iso -map "$PWD/tree" / -chmod 0755 --"#;
+
 #[test]
-fn unbootable_grub_config_keeps_default_menu() {
+fn grub_config_without_entry_extends_default_menu() {
     for (config, boots) in [
         // From the Go operator's README.
         ("set timeout=5\nset default=0\n", false),
@@ -239,17 +246,25 @@ fn unbootable_grub_config_keeps_default_menu() {
                 .prepared(&format!(
                     "{{image: {{ref: a}}, artifacts: {{iso: true, {field}}}}}"
                 ));
-            let message = run_step(&sandbox, StepName::BuildIso, "true");
-            let replaces_menu = sandbox.exists("/build/scratch/overlay-iso/boot/grub2/grub.cfg");
+            let message = run_step(&sandbox, StepName::BuildIso, BUILD_ISO);
             assert_eq!(message.contains("of its own"), config.contains("site.cfg"));
-            assert_eq!(replaces_menu, boots, "{config}");
             assert_eq!(
-                message.contains("default menu"),
-                !boots,
-                "{config}: {message}"
+                message.is_empty(),
+                !config.contains("site.cfg"),
+                "{message}"
             );
+            let menu = sandbox.read("/tree/boot/grub2/grub.cfg");
+            assert!(menu.trim_end().ends_with(config.trim_end()), "{menu}");
+            assert_eq!(menu.starts_with("menuentry default"), !boots, "{menu}");
         }
     }
+}
+
+#[test]
+fn unused_grub_settings_warn() {
+    let sandbox = Sandbox::new(&[]).prepared("{imageName: a, iso: true, grubConfig: set a=b}");
+    let message = run_step(&sandbox, StepName::BuildIso, "true");
+    assert!(message.contains("could not be added"), "{message}");
 }
 
 #[test]
@@ -299,9 +314,9 @@ fn unneeded_system_copies_are_removed() {
 }
 
 #[test]
-fn bundle_for_cloud_config_warns() {
+fn bundle_for_cloud_config_fails() {
     let spec = "{image: {ref: a}, artifacts: {iso: true, bundles: [overlay, second]}}";
-    for (files, warns) in [
+    for (files, fails) in [
         // The layouts of calico, flux and multus in kairos-io/community-bundles.
         ("run.sh assets/calico.yaml", true),
         ("run.sh flux flux-bootstrap.service flux-bootstrap.sh", true),
@@ -317,8 +332,12 @@ fn bundle_for_cloud_config_warns() {
             sandbox.write(&format!("{}/{file}", paths::bundle(1)), "");
         }
         let message = run_step(&sandbox, StepName::UnpackBundles, "true");
-        let warnings = report::parse_warnings(&message).count();
-        assert_eq!(warnings, usize::from(warns), "{files}: {message}");
-        assert_eq!(message.contains(": second. Move"), warns, "{message}");
+        let is_error = message.starts_with("these bundles install nothing");
+        assert_eq!(
+            (is_error, message.is_empty()),
+            (fails, !fails),
+            "{files}: {message}"
+        );
+        assert_eq!(message.contains(": second. Move"), fails, "{message}");
     }
 }

@@ -51,7 +51,7 @@ async fn invalid_spec_stops_build_but_keeps_files() {
             artifact["spec"]["diskSize"] = json!(size);
         });
     };
-    edit("16g");
+    edit("16k");
     let status = world.settle().await;
     assert_eq!(status::reason(&status), BuildReason::InvalidSpec);
     assert_eq!(world.pods().len(), 0);
@@ -59,7 +59,7 @@ async fn invalid_spec_stops_build_but_keeps_files() {
     world.settle().await;
     world.report("Succeeded", STEPS, &Value::Null);
     assert_eq!(world.settle().await.phase, Some(ArtifactPhase::Ready));
-    edit("16g");
+    edit("16k");
     assert_eq!(world.settle().await.phase, Some(ArtifactPhase::Error));
     world.edit(|artifact| artifact["spec"] = json!({"imageName": "a", "iso": true}));
     assert_eq!(world.settle().await.phase, Some(ArtifactPhase::Ready));
