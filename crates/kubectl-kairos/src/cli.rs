@@ -6,6 +6,7 @@ use crate::flags::ConnectionFlags;
 /// Upgrades Kairos nodes, runs commands on them, and shows the status of operations and builds.
 #[derive(Debug, clap::Parser)]
 #[command(name = "kubectl-kairos", bin_name = "kubectl kairos", version = api_types::BUILD_VERSION)]
+#[command(args_override_self = true)]
 #[command(after_help = "Examples:
   # Find an image, upgrade to it, and see what the nodes run
   kubectl kairos images

@@ -3,8 +3,10 @@
 //! This module may depend on every other module except `updater` and `commands`.
 
 pub(crate) mod connection;
+pub(crate) mod files;
 pub(crate) mod find;
 pub(crate) mod follow;
+pub(crate) mod kubeconfig;
 pub(crate) mod pod_logs;
 pub(crate) mod registry;
 pub(crate) mod upgrades;

@@ -11,7 +11,6 @@ use clap::{Arg, ArgMatches, CommandFactory as _, FromArgMatches as _};
 use clap_complete::engine::{self, ArgValueCandidates, CompletionCandidate};
 use k8s_openapi::api::core::v1::{Namespace, Node};
 use kube::api::{ApiResource, DynamicObject, ListParams};
-use kube::config::Kubeconfig;
 use kube::core::PartialObjectMeta;
 use kube::{Api, ResourceExt};
 use operator_runtime::untrusted;
@@ -20,7 +19,7 @@ use tokio::time::timeout;
 
 use crate::cli::Cli;
 use crate::client::connection::Connection;
-use crate::client::find;
+use crate::client::{find, kubeconfig};
 use crate::commands::status::OVERVIEW_PERMISSIONS;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::print;
@@ -118,6 +117,8 @@ fn candidates(
         let names = move || {
             look_up(names)
                 .into_iter()
+                // A build chooses the names of its files, and the shell expands each candidate.
+                .filter(|name| !name.contains(is_special))
                 .map(CompletionCandidate::new)
                 .collect()
         };
@@ -142,6 +143,10 @@ fn candidates(
             (wants_flag || !value.starts_with('-')).then_some(line)
         })
         .collect())
+}
+
+fn is_special(letter: char) -> bool {
+    letter.is_control() || "$`<>;&|".contains(letter)
 }
 
 /// Reads names with the connection flags of the command line that is being typed.
@@ -192,15 +197,11 @@ async fn look_up(names: Names, typed: &ArgMatches) -> anyhow::Result<Vec<String>
                 .collect(),
             Object::Operation(_) => Vec::new(),
         },
-        Names::Contexts => {
-            let path = flags.kubeconfig.as_ref();
-            let kubeconfig = path.map_or_else(Kubeconfig::read, Kubeconfig::read_from)?;
-            kubeconfig
-                .contexts
-                .into_iter()
-                .map(|context| context.name)
-                .collect()
-        }
+        Names::Contexts => kubeconfig::read(&flags)?
+            .contexts
+            .into_iter()
+            .map(|context| context.name)
+            .collect(),
     })
 }
 
@@ -257,5 +258,12 @@ mod tests {
             &ApiResource::erase::<Node>(&()),
         );
         assert_eq!(list_names(api).await.unwrap(), ["a", "b"]);
+    }
+
+    #[test]
+    fn names_for_shell_are_not_offered() {
+        let args = ["kubectl-kairos", "download", "my", ""].map(OsString::from);
+        let names = |_| ["$(reboot).iso", "my.iso"].map(str::to_owned).into();
+        assert_eq!(candidates(args.into(), names).unwrap(), ["my.iso"]);
     }
 }

@@ -1,21 +1,25 @@
 //! Flags that subcommands share.
 
-use std::path::PathBuf;
+use std::time::Duration;
 
+use anyhow::Context as _;
 use api_types::nodeop::no_node;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-
+use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, json};
 
 use crate::output::terminal;
 
-/// The flags with which kubectl selects cluster and namespace.
+/// Timeout of one request, unless a flag sets another.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The flags with which kubectl selects cluster and namespace. Read them with [`given`].
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Cluster")]
 pub(crate) struct ConnectionFlags {
     /// Path to the kubeconfig file.
     #[arg(long, global = true, value_name = "FILE")]
-    pub kubeconfig: Option<PathBuf>,
+    pub kubeconfig: Option<String>,
     /// The kubeconfig context to use.
     #[arg(long, global = true, value_name = "NAME")]
     pub context: Option<String>,
@@ -28,23 +32,65 @@ pub(crate) struct ConnectionFlags {
     /// The namespace to use.
     #[arg(short, long, global = true, value_name = "NAME")]
     pub namespace: Option<String>,
+    /// The user or service account to impersonate.
+    #[arg(long = "as", global = true, value_name = "USER")]
+    pub as_user: Option<String>,
+    /// With --as, a group to impersonate. May be repeated.
+    #[arg(long, global = true, value_name = "GROUP")]
+    pub as_group: Vec<String>,
+    /// How long to wait for one response of the API server, such as 10s or 2m. Defaults to 30s.
+    #[arg(long, global = true, value_name = "DURATION", value_parser = duration)]
+    pub request_timeout: Option<Duration>,
+}
+
+/// Returns the value of a flag. As in kubectl, an empty one is unset, so that a script can pass a
+/// variable that may be empty.
+pub(crate) fn given(flag: Option<&String>) -> Option<&str> {
+    flag.map(String::as_str).filter(|value| !value.is_empty())
+}
+
+/// Parses a duration as kubectl does, for which a number counts seconds.
+fn duration(text: &str) -> anyhow::Result<Duration> {
+    if text.is_empty() {
+        return Ok(Duration::ZERO);
+    }
+    let seconds = text.parse().map(SignedDuration::from_secs);
+    seconds
+        .or_else(|_| text.parse())
+        .ok()
+        .and_then(|duration| duration.try_into().ok())
+        .context("expected a duration such as 10s or 2m")
 }
 
 impl ConnectionFlags {
-    /// Returns the flags that are set, as command-line arguments.
+    pub(crate) fn namespace(&self) -> Option<&str> {
+        given(self.namespace.as_ref())
+    }
+
+    /// Returns the timeout of one request. Zero is kubectl's default, so it selects ours.
+    pub(crate) fn request_timeout(&self) -> Duration {
+        self.request_timeout
+            .filter(|timeout| !timeout.is_zero())
+            .unwrap_or(REQUEST_TIMEOUT)
+    }
+
+    /// Returns the flags that choose the cluster, the user and the namespace, as command-line
+    /// arguments.
     pub(crate) fn to_args(&self) -> Vec<String> {
-        let file = self.kubeconfig.as_ref();
         let flags = [
-            ("--kubeconfig", file.map(|file| file.display().to_string())),
-            ("--context", self.context.clone()),
-            ("--cluster", self.cluster.clone()),
-            ("--user", self.user.clone()),
-            ("--namespace", self.namespace.clone()),
+            ("--kubeconfig", self.kubeconfig.as_ref()),
+            ("--context", self.context.as_ref()),
+            ("--cluster", self.cluster.as_ref()),
+            ("--user", self.user.as_ref()),
+            ("--namespace", self.namespace.as_ref()),
+            ("--as", self.as_user.as_ref()),
         ];
         flags
             .into_iter()
-            .filter_map(|(flag, value)| Some([flag.to_owned(), value?]))
+            .chain(self.as_group.iter().map(|name| ("--as-group", Some(name))))
+            .filter_map(|(flag, value)| Some([flag, given(value)?]))
             .flatten()
+            .map(str::to_owned)
             .collect()
     }
 }

@@ -21,6 +21,14 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     rules: &[("nodes", "list")],
 };
 
+/// Returns the configuration with which a property test gets the same inputs in every run.
+pub(crate) fn seeded() -> proptest::test_runner::Config {
+    proptest::test_runner::Config {
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..proptest::test_runner::Config::default()
+    }
+}
+
 /// Returns a time, in seconds after a fixed start.
 pub(crate) fn at(seconds: i64) -> Timestamp {
     Timestamp::from_second(1_800_000_000 + seconds).unwrap()

@@ -5,21 +5,23 @@ pub(crate) mod approval;
 mod choose;
 mod plan;
 pub(crate) mod record;
+mod signature;
 #[cfg(test)]
 mod tests;
 pub(crate) mod versions;
 
-use std::path::PathBuf;
+use std::path::Path;
 
-use anyhow::{Context as _, bail, ensure};
-use api_types::ImageReference;
+use anyhow::{Context as _, anyhow, bail, ensure};
 use k8s_openapi::jiff::Timestamp;
-use oci_client::Reference;
+use oci_spec::distribution::Reference;
 use serde_json::{Value, json};
 
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::registry::Registry;
+use crate::flags::given;
+use crate::output::text::one_line;
 use crate::render::summary;
 use crate::request::explain::Conflict;
 use crate::request::rbac::Permissions;
@@ -29,7 +31,8 @@ use crate::state::operation::Operation;
 use approval::{approved_version, unknown_approval};
 use choose::{Channel, EndOfSeries, split_image};
 pub(crate) use plan::{Action, Plan};
-use plan::{Lookup, Offer, Stage, Tried};
+use plan::{Lookup, Offer, Stage, Tried, has_digest};
+use signature::{Claim, PUBLIC_ROOT, Signer};
 use versions::Reading;
 
 /// RBAC permissions of the command with `--latest`.
@@ -43,8 +46,6 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
 
 /// How often a patch is sent while the controller keeps rewriting the status.
 const MAX_PATCHES: usize = 5;
-/// Maximum number of higher tags on known digests that one run passes over. Each takes a request.
-const MAX_ALIASES: usize = 100;
 
 /// `--latest`, and where it looks for images.
 #[derive(Debug, clap::Args)]
@@ -61,26 +62,32 @@ pub(crate) struct LatestFlags {
     registry: Option<String>,
     /// With --latest, a PEM file with CA certificates to trust in addition to those of the system.
     #[arg(long, value_name = "FILE", conflicts_with = "image")]
-    ca_file: Option<PathBuf>,
+    ca_file: Option<String>,
+    /// With --latest, who has to sign a release with cosign: the URL of a repository on GitHub, the
+    /// text of a public key, or none. Defaults to Kairos for an image below quay.io/kairos, and to
+    /// none for any other.
+    #[arg(long, value_name = "SIGNER", conflicts_with = "image")]
+    #[arg(allow_hyphen_values = true)]
+    signed_by: Option<String>,
 }
 
 impl LatestFlags {
-    /// Returns the flags that say how to reach the registry, as command-line arguments.
+    /// Returns the flags that say how to reach and to trust the registry, as arguments.
     pub(crate) fn registry_args(&self) -> impl Iterator<Item = &str> {
-        let ca_file = self.ca_file.as_ref().and_then(|path| path.to_str());
         [
-            ("--registry", self.registry.as_deref()),
-            ("--ca-file", ca_file),
+            ("--registry", &self.registry),
+            ("--ca-file", &self.ca_file),
+            ("--signed-by", &self.signed_by),
         ]
         .into_iter()
-        .filter_map(|(flag, value)| Some([flag, value?]))
+        .filter_map(|(flag, value)| Some([flag, given(value.as_ref())?]))
         .flatten()
     }
 
     fn registry_or(&self, default: &str) -> anyhow::Result<Registry> {
         Registry::new(
-            self.registry.as_deref().unwrap_or(default),
-            self.ca_file.as_deref(),
+            given(self.registry.as_ref()).unwrap_or(default),
+            given(self.ca_file.as_ref()).map(Path::new),
         )
     }
 }
@@ -105,7 +112,10 @@ pub(crate) async fn plan(
         Offer::from_build(upgrade, stage, image)?.into()
     } else {
         let source = Source::new(flags, upgrade, stage, note)?;
-        source.look_up(connection, node_selector).await?
+        Lookup {
+            needs_digest: source.signer.is_some(),
+            ..source.look_up(connection, node_selector).await?
+        }
     };
     let mut plan = plan::decide(upgrade, stage, lookup, &command("status"), now);
     if stage == Stage::Completed && plan.action == Action::Keep {
@@ -122,6 +132,9 @@ struct Source<'a> {
     upgrade: &'a Operation,
     stage: Stage,
     registry: Registry,
+    signer: Option<Signer>,
+    /// The root of trust for signatures without a key.
+    root: &'a str,
     /// The last part of the repository, which is looked up in `registry`.
     name: String,
     /// The repository as `spec.image` has it.
@@ -149,6 +162,8 @@ impl<'a> Source<'a> {
             upgrade,
             stage,
             registry: flags.registry_or(prefix)?,
+            signer: Signer::choose(flags.signed_by.as_deref(), &full_name)?,
+            root: PUBLIC_ROOT,
             name: name.to_owned(),
             repository,
             tag,
@@ -185,22 +200,24 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Finds the highest release that is not another name of a known image.
+    /// Finds the highest verified release that is not another name of a known image.
     ///
-    /// A signature covers a digest, and not its tags. So anyone who can push can give the signed
-    /// 1.0.0 the tag 1.99.0. The upgrade-controller would take that image for an administrator's
-    /// return to 1.0.0, and allow the downgrade. The tag would also hide 1.0.2, even if it named
-    /// the current image. The same goes for a tag such as 2.0.0, which the error would recommend.
+    /// Without a signer, anyone who can push can give 1.0.0 the tag 1.99.0. The upgrade-controller
+    /// would take that image for an administrator's return to 1.0.0, and allow the downgrade. The
+    /// tag would also hide 1.0.2, even if it named the current image. The same goes for a tag such
+    /// as 2.0.0, which the error would recommend.
     async fn follow_versions(&self, channel: &Channel<'_>) -> anyhow::Result<Lookup> {
         let tags = self.registry.tags(&self.name).await?;
         let approved = self.approved(channel, &tags).await?;
         let tried = Tried::from_upgrade(self.upgrade);
         let mut candidates = tags.clone();
-        let mut retagged = None;
-        for _ in 0..=MAX_ALIASES {
-            let found = channel.next_release(&candidates, &tried, approved.as_ref());
-            if let Some(image) = proposed_image(&found) {
+        let (mut retagged, mut unverified) = (None, None);
+        // Ends, because each further round has one candidate less.
+        loop {
+            let mut found = channel.next_release(&candidates, &tried, approved.as_ref());
+            if let Some(image) = proposed_image(&mut found) {
                 let (_, tag) = split_image(image)?;
+                candidates.retain(|other| other != tag);
                 let digest = self.registry.digest(&self.name, tag).await?;
                 let is_current = self.is_current(&digest).await?;
                 if is_current || tried.has_digest(&digest) {
@@ -208,28 +225,59 @@ impl<'a> Source<'a> {
                         "Passing over {image}, because its digest is not new."
                     ));
                     if !is_current {
-                        retagged.get_or_insert_with(|| image.to_owned());
+                        retagged.get_or_insert_with(|| image.clone());
                     }
-                    candidates.retain(|other| other != tag);
                     continue;
                 }
-                if found.is_ok() {
-                    // Keep naming a digest, because an admission policy may require it.
-                    let offer = match ImageReference::new(self.upgrade.image()).digest() {
-                        Some(_) => Offer::Newer(format!("{image}@{digest}")),
-                        None => found?,
-                    };
-                    return Ok(Lookup { offer, retagged });
+                if let Err(error) = self.verify(tag, &digest).await {
+                    (self.note)(&format!(
+                        "Passing over {image}, because it is not verified."
+                    ));
+                    unverified.get_or_insert_with(|| error.to_string());
+                    continue;
+                }
+                // The tag may move after this check. An admission policy may need a digest too.
+                if self.signer.is_some() || has_digest(self.upgrade.image()) {
+                    *image = format!("{image}@{digest}");
                 }
             }
-            let offer = self.follow_own_tag(channel, &tags, found).await?;
-            return Ok(Lookup { offer, retagged });
+            let offer = match found {
+                Ok(newer @ Offer::Newer(_)) => newer,
+                nothing_newer => self.follow_own_tag(channel, &tags, nothing_newer).await?,
+            };
+            return Ok(Lookup {
+                retagged,
+                unverified,
+                ..offer.into()
+            });
         }
-        bail!(
-            "{} has more than {MAX_ALIASES} higher tags for images that the upgrade has had. \
-             Nothing was changed. Delete those tags, and check who can push to the repository.",
-            self.repository
-        )
+    }
+
+    /// Fails unless the signer, if there is one, has signed this digest as this release.
+    async fn verify(&self, tag: &str, digest: &str) -> anyhow::Result<()> {
+        let image = format!("{}:{tag}", self.repository);
+        let Some(signer) = &self.signer else {
+            (self.note)(&format!("{image} needs no signature."));
+            return Ok(());
+        };
+        let claim = Claim {
+            name: &self.name,
+            tag,
+            digest,
+        };
+        let bundles = self.registry.bundles(&self.name, digest).await;
+        let signed_by = bundles
+            .and_then(|bundles| signer.check(&bundles, &claim, self.root))
+            .map_err(|error| {
+                anyhow!(
+                    "{image} is not installed: {}. Each run checks it again. If the signature is \
+                     not just late, check who can push to the repository, and the Helm value \
+                     autoUpdate.signedBy.",
+                    one_line(&format!("{error:#}")).trim_end_matches('.')
+                )
+            })?;
+        (self.note)(&format!("{image}@{digest} is signed by {signed_by}."));
+        Ok(())
     }
 
     /// Returns `true` for the digest of the upgrade's image. Asks the registry if no node has
@@ -258,31 +306,43 @@ impl<'a> Source<'a> {
             && let Some(digest) = self.registry.find_digest(&self.name, self.tag).await?
             && digest != current
         {
-            return Ok(self.moved_to(&digest).await);
+            return self.moved_to(&digest).await;
         }
         Ok(nothing_newer)
     }
 
-    /// Returns the version that Kairos has approved, if that decides among these tags.
+    /// Returns the version that Kairos has approved, if that decides among these tags. Fails if it
+    /// does, but a mirror does not show it.
     async fn approved(
         &self,
         channel: &Channel<'_>,
         tags: &[String],
     ) -> anyhow::Result<Option<Version>> {
+        // A user who signs the releases approves them with that.
+        let needs_approval =
+            channel.needs_approval() && self.signer.as_ref().is_none_or(Signer::is_kairos);
         let highest = match channel.higher_version(tags) {
-            Some(highest) if channel.needs_approval() => highest,
+            Some(highest) if needs_approval => highest,
             _ => return Ok(None),
         };
-        // A mirror that has only selected releases may never get the approved one. And a lower
-        // major version means that the repository is no mirror, or that its kairos-init is stale.
-        let approved = approved_version(&self.registry).await?.filter(|approved| {
-            self.registry.is_publisher()
-                || *approved <= highest && approved.first() >= channel.major().as_ref()
-        });
-        if approved.is_none() {
-            (self.note)(&unknown_approval(&self.registry));
+        let approved = approved_version(&self.registry).await?;
+        if self.registry.is_publisher() {
+            return Ok(approved);
         }
-        Ok(approved)
+        // A lower major version means that the mirror's kairos-init is stale.
+        let approved = approved
+            .filter(|approved| approved.first() >= channel.major().as_ref())
+            .with_context(|| unknown_approval(&self.registry))?;
+        // The higher versions that the mirror does have may never have been approved.
+        if let [major, minor, patch] = approved[..] {
+            ensure!(
+                approved <= highest,
+                "{} lacks the release that Kairos has approved. Mirror the images of \
+                 v{major}.{minor}.{patch}.",
+                self.registry.image(&self.name)
+            );
+        }
+        Ok(Some(approved))
     }
 
     async fn follow_digest(&self) -> anyhow::Result<Offer> {
@@ -300,19 +360,21 @@ impl<'a> Source<'a> {
         if plan::current_digest(self.upgrade) == Some(&digest) {
             return Ok(Offer::Nothing(format!("{tagged} is still {digest}.")));
         }
-        Ok(self.moved_to(&digest).await)
+        self.moved_to(&digest).await
     }
 
     /// Returns the [`Offer`] for a tag that now points to an image other than the upgrade's.
-    async fn moved_to(&self, digest: &str) -> Offer {
+    /// Fails if that is not verified, because [`Offer::Nothing`] would resume a withdrawn image.
+    async fn moved_to(&self, digest: &str) -> anyhow::Result<Offer> {
         let next = format!("{}:{}@{digest}", self.repository, self.tag);
-        if !Tried::from_upgrade(self.upgrade).has_digest(digest) {
+        Ok(if !Tried::from_upgrade(self.upgrade).has_digest(digest) {
+            self.verify(self.tag, digest).await?;
             Offer::Newer(next)
         } else if self.stage.heeds_withdrawal(self.upgrade) {
             self.withdrawal().await
         } else {
             Offer::Nothing(Tried::explain(&next))
-        }
+        })
     }
 
     /// Returns `true` if the upgrade would install a tag that was deleted. The registry has to say
@@ -337,7 +399,7 @@ impl<'a> Source<'a> {
             return Offer::Withdrawn { previous: None };
         };
         let mut image = entry.image.clone();
-        if ImageReference::new(&image).digest().is_none()
+        if !has_digest(&image)
             && let Some(digest) = &entry.digest
             && let Ok((repository, tag)) = split_image(&entry.image)
             && repository == self.repository
@@ -345,18 +407,20 @@ impl<'a> Source<'a> {
         {
             image = format!("{image}@{digest}");
         }
+        // The nodes would resolve a bare tag again, and it may have moved by then.
+        let is_safe = self.signer.is_none() || has_digest(&image);
         Offer::Withdrawn {
-            previous: Some(image),
+            previous: is_safe.then_some(image),
         }
     }
 }
 
 /// Returns the image that a run would set, or would advise an administrator to set.
-fn proposed_image(found: &anyhow::Result<Offer>) -> Option<&str> {
+fn proposed_image(found: &mut anyhow::Result<Offer>) -> Option<&mut String> {
     match found {
         Ok(Offer::Newer(image)) => Some(image),
         Ok(Offer::Nothing(_) | Offer::Withdrawn { .. }) => None,
-        Err(error) => Some(&error.downcast_ref::<EndOfSeries>()?.image),
+        Err(error) => Some(&mut error.downcast_mut::<EndOfSeries>()?.image),
     }
 }
 

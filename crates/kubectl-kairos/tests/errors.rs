@@ -26,7 +26,6 @@ fn missing_kubeconfig_is_named_first() {
         .output()
         .unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
-    let prefix =
-        "error: failed to find a cluster: failed to read kubeconfig from '\"/does/not/exist\"'";
+    let prefix = "error: failed to find a cluster: there is none in /does/not/exist.";
     assert!(error.starts_with(prefix), "{error}");
 }

@@ -11,6 +11,9 @@ use std::thread;
 
 use serde_json::{Value, json};
 
+/// The name of a node for which the plugin prints as if to a terminal with colors.
+const COLORED: &str = "colored";
+
 #[derive(Debug)]
 struct Output {
     code: Option<i32>,
@@ -45,6 +48,7 @@ fn kairos(args: &str, mut respond: impl FnMut(&str) -> String + Send + 'static) 
         .args(args.split(' '))
         .env_clear()
         .env("KUBECONFIG", kubeconfig.path())
+        .envs(args.ends_with(COLORED).then_some(("CLICOLOR_FORCE", "1")))
         .output()
         .unwrap();
     Output {
@@ -140,6 +144,44 @@ fn empty_or_missing_logs_are_explained() {
                     was deleted. See `kubectl kairos status nodeop/op`.\n";
     assert_eq!(missing.stderr, expected);
     assert_eq!(missing.code, Some(1));
+}
+
+#[test]
+fn only_colors_of_log_reach_terminal() {
+    let respond = |path: &str| match path {
+        _ if path.contains("/nodeops/op") => silent_command(path).replace("worker-1", COLORED),
+        _ if path.contains("/log") => {
+            "\x1b[31mred\x1b[0m \x1b]52;c;aGk=\x07 \x1b[2J \u{9b}2J \x1bc a\rb\x08".to_owned()
+        }
+        _ => silent_command(path),
+    };
+    let colored = kairos("logs nodeop/op colored", respond).stdout;
+    let rest = colored.strip_prefix("colored: \x1b[31mred\x1b[0m");
+    let plain = kairos("logs nodeop/op", respond).stdout;
+    for text in [rest.unwrap(), &plain] {
+        assert!(
+            !text.trim_end_matches('\n').contains(char::is_control),
+            "{text:?}"
+        );
+    }
+}
+
+#[test]
+fn preview_fails_only_with_blocker() {
+    for (blockers, code) in [(0, 0), (1, 1)] {
+        let preview = json!({"nodes": 1, "blockerCount": blockers, "warningCount": 1});
+        let status = json!({"phase": "Pending", "preview": preview});
+        let output = kairos("upgrade os:1 --preview --no-preflight", move |path| {
+            if path.contains("/nodes") {
+                json!({"metadata": {}, "items": []}).to_string()
+            } else {
+                json!({"metadata": {"name": "kairos"}, "spec": {}, "status": status}).to_string()
+            }
+        });
+        let count = format!("blockers: {blockers}");
+        assert!(output.stdout.contains(&count), "{output:?}");
+        assert_eq!(output.code, Some(code), "{output:?}");
+    }
 }
 
 #[test]

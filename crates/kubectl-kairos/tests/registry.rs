@@ -18,10 +18,19 @@ use tokio_rustls::TlsAcceptor;
 const TAG: &str = "v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1";
 /// `ann:secret` in Base64.
 const LOGIN: &str = "YW5uOnNlY3JldA==";
+const BASIC: &str = "Basic realm=\"r\"";
 
 /// Acts as an API server with one node and as a registry that requires a password.
-async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
+async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, challenge: &str) {
     let request = read_request(&mut stream).await;
+    if request.starts_with("GET /v2/endless/") {
+        let mut chunk = "HTTP/1.1 200 OK\r\n\r\n{\"name\": \"a\", \"tags\": [".to_owned();
+        while stream.write_all(chunk.as_bytes()).await.is_ok() {
+            chunk = "\"a\",".repeat(1 << 16);
+        }
+        return;
+    }
+    let unauthorized = format!("401 -\r\nwww-authenticate: {challenge}");
     let (status, body) = if request.starts_with("GET /api/v1/nodes") {
         let labels = [
             ("flavor", "hadron"),
@@ -39,7 +48,7 @@ async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     } else if request.contains(LOGIN) {
         ("200 OK", json!({"name": "kairos/hadron", "tags": [TAG]}))
     } else {
-        ("401 -\r\nwww-authenticate: Basic realm=\"r\"", json!({}))
+        (unauthorized.as_str(), json!({}))
     };
     let response = format!("HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{body}");
     stream.write_all(response.as_bytes()).await.unwrap();
@@ -57,6 +66,11 @@ async fn read_request(stream: &mut (impl AsyncRead + Unpin)) -> String {
 /// Starts the API server, and a proxy that is the only way to reach `registry.invalid`. Writes a
 /// kubeconfig and `ca.pem` to `home`, and returns the URL of the proxy.
 async fn start_servers(home: &Path) -> String {
+    start_servers_with(home, BASIC.to_owned()).await
+}
+
+/// Like [`start_servers`], with the registry's `WWW-Authenticate` header.
+async fn start_servers_with(home: &Path, challenge: String) -> String {
     let certified = rcgen::generate_simple_self_signed(["registry.invalid".to_owned()]).unwrap();
     fs::write(home.join("ca.pem"), certified.cert.pem()).unwrap();
     let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
@@ -80,7 +94,7 @@ async fn start_servers(home: &Path) -> String {
     fs::write(home.join("kubeconfig"), kubeconfig.to_string()).unwrap();
     tokio::spawn(async move {
         loop {
-            respond(api.accept().await.unwrap().0).await;
+            respond(api.accept().await.unwrap().0, BASIC).await;
         }
     });
     tokio::spawn(async move {
@@ -93,7 +107,7 @@ async fn start_servers(home: &Path) -> String {
             );
             stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
             if let Ok(stream) = tls.accept(stream).await {
-                respond(stream).await;
+                respond(stream, &challenge).await;
             }
         }
     });
@@ -147,6 +161,13 @@ async fn honors_proxy_private_ca_and_docker_credentials() {
         assert!(!unusable.contains("docker login"), "{unusable}");
     }
 
+    fs::write(home.path().join("config.json"), "{\"auths\": {},}").unwrap();
+    let malformed = images(&["--ca-file=ca.pem"]).await;
+    assert!(malformed.contains("config.json"), "{malformed}");
+    let no_certificate = images(&["--ca-file=kubeconfig"]).await;
+    let expected = "kubeconfig has no PEM certificate";
+    assert!(no_certificate.contains(expected), "{no_certificate}");
+
     log_in("YW5uOndyb25n");
     let rejected = images(&["--ca-file=ca.pem"]).await;
     assert!(rejected.contains("rejected your credentials"), "{rejected}");
@@ -157,6 +178,76 @@ async fn honors_proxy_private_ca_and_docker_credentials() {
         found.contains(&format!("registry.invalid/kairos/hadron:{TAG}")),
         "{found}"
     );
+}
+
+/// Runs `images` with the password, and with the files that `save` writes, and returns its output.
+async fn images_with_files(repositories: &str, save: fn(&str) -> Vec<u8>) -> String {
+    let home = tempfile::tempdir().unwrap();
+    let proxy = start_servers(home.path()).await;
+    let config = json!({"auths": {"registry.invalid": {"auth": LOGIN}}});
+    fs::write(home.path().join("config.json"), save(&config.to_string())).unwrap();
+    let ca_file = home.path().join("ca.pem");
+    fs::write(&ca_file, save(&fs::read_to_string(&ca_file).unwrap())).unwrap();
+    // Without a limit of its own, the plugin must not take the memory of the machine.
+    let output = Command::new("/bin/sh")
+        .args(["-c", "ulimit -d 262144; exec \"$@\"", "sh"])
+        .arg(env!("CARGO_BIN_EXE_kubectl-kairos"))
+        .args(["images", "--kubeconfig=kubeconfig", "--ca-file=ca.pem"])
+        .arg(format!("--registry=registry.invalid/{repositories}"))
+        .current_dir(home.path())
+        .env_clear()
+        .env("DOCKER_CONFIG", home.path())
+        .env("HTTPS_PROXY", &proxy)
+        .output();
+    let output = output.await.unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+#[tokio::test]
+async fn files_may_be_saved_on_windows() {
+    let with_mark = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n")).into_bytes();
+    let utf16 = |text: &str| -> Vec<u8> {
+        format!("\u{feff}{text}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect()
+    };
+    for save in [with_mark, utf16] {
+        let found = images_with_files("kairos", save).await;
+        assert!(found.contains(TAG), "{found}");
+    }
+}
+
+#[tokio::test]
+async fn endless_page_of_tags_names_limit() {
+    let error = images_with_files("endless", |text| text.into()).await;
+    assert!(error.contains("larger than 8 MiB"), "{error}");
+}
+
+#[tokio::test]
+async fn password_stays_off_token_service_without_tls() {
+    let home = tempfile::tempdir().unwrap();
+    let tokens = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let realm = format!("Bearer realm=\"http://{}/\"", tokens.local_addr().unwrap());
+    let proxy = start_servers_with(home.path(), realm).await;
+    let config = json!({"auths": {"registry.invalid": {"auth": LOGIN}}});
+    fs::write(home.path().join("config.json"), config.to_string()).unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_kubectl-kairos"))
+        .args(["images", "--kubeconfig=kubeconfig", "--ca-file=ca.pem"])
+        .arg("--registry=registry.invalid/kairos")
+        .current_dir(home.path())
+        .env_clear()
+        .env("DOCKER_CONFIG", home.path())
+        .env("HTTPS_PROXY", &proxy)
+        .kill_on_drop(true)
+        .output();
+    let received = async { read_request(&mut tokens.accept().await.unwrap().0).await };
+    let error = tokio::select! {
+        output = output => Ok(String::from_utf8(output.unwrap().stderr).unwrap()),
+        request = received => Err(request),
+    };
+    let error = error.unwrap();
+    assert!(error.contains("token service has no TLS"), "{error}");
 }
 
 /// Accepts the request of an HTTP or a SOCKS client for a tunnel, and returns its destination.
@@ -188,7 +279,7 @@ async fn reaches_api_server_through_proxy_of_kubeconfig() {
             loop {
                 let (mut stream, _) = proxy.accept().await.unwrap();
                 assert_eq!(open_tunnel(&mut stream, scheme).await, "api.invalid:6443");
-                respond(stream).await;
+                respond(stream, BASIC).await;
             }
         });
         let home = tempfile::tempdir().unwrap();

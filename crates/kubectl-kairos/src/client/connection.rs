@@ -1,33 +1,33 @@
 //! The connection to the API server, configured the same way as kubectl.
 
 use std::fmt::Display;
-use std::process::ExitCode;
-use std::time::Duration;
+use std::panic;
+use std::process::{self, ExitCode};
 
-use anyhow::anyhow;
+use anyhow::{anyhow, ensure};
 use http::{HeaderValue, header};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{
     ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams,
 };
-use kube::config::{InferConfigError, KubeConfigOptions};
 use kube::{Api, Client, Config, Error, Resource, ResourceExt as _};
-use operator_runtime::client::{Clients, configuration, deadline, ignore_proxy_of_environment};
+use operator_runtime::client::{Clients, deadline, ignore_proxy_of_environment};
+use operator_runtime::names::is_object_name;
 use operator_runtime::{shutdown, untrusted};
 use serde_json::Value;
 
+use crate::client::kubeconfig;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
+use crate::output::text::shell_words;
 use crate::request::explain::{explain, is_missing_object, may_have_succeeded};
 use crate::request::rbac::Permissions;
 use crate::state::object::ObjectKind;
 use crate::state::operation::Operation;
 
-/// Timeout of one request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// User agent of the plugin. The API server also uses it as field manager of created objects.
-const USER_AGENT: &str = concat!("kubectl-kairos/", env!("CARGO_PKG_VERSION"));
+pub(crate) const USER_AGENT: &str = concat!("kubectl-kairos/", env!("CARGO_PKG_VERSION"));
 /// Field manager of patches. It must not start with `kubectl`, because Flux reverts the fields of
 /// such managers.
 const PATCH_MANAGER: &str = "kairos-plugin";
@@ -50,21 +50,9 @@ impl Connection {
         flags: &ConnectionFlags,
         permissions: Permissions,
     ) -> anyhow::Result<Self> {
-        let options = KubeConfigOptions {
-            context: flags.context.clone(),
-            cluster: flags.cluster.clone(),
-            user: flags.user.clone(),
-        };
-        let loading = configuration(flags.kubeconfig.as_deref(), &options);
-        let mut config = loading.await.map_err(|error| {
-            // Outside of a Pod, only the kubeconfig error is relevant.
-            let kubeconfig_error = error
-                .downcast_ref::<InferConfigError>()
-                .and_then(std::error::Error::source);
-            let cause = kubeconfig_error.map_or_else(|| error.to_string(), ToString::to_string);
+        let mut config = kubeconfig::configuration(flags).await.map_err(|error| {
             anyhow!(
-                "failed to find a cluster: {cause}. Set --kubeconfig, --context or \
-                     KUBECONFIG."
+                "failed to find a cluster: {error:#}. Check --kubeconfig, --context and KUBECONFIG."
             )
         })?;
         // Unlike kube, kubectl does not send requests for this machine to `HTTPS_PROXY`.
@@ -74,7 +62,21 @@ impl Connection {
         ) {
             ignore_proxy_of_environment(&mut config);
         }
-        Self::new(config, flags, permissions)
+        if config.auth_info.exec.is_none() && config.auth_info.auth_provider.is_none() {
+            return Self::new(config, flags, permissions);
+        }
+        // kube runs a credential plugin itself, and panics if its token is not fit for a header.
+        let hook = panic::take_hook();
+        panic::set_hook(Box::new(|panic| {
+            let cause = panic.payload_as_str().unwrap_or_default();
+            note(&format!(
+                "error: failed to use the credentials of the kubeconfig: {cause}"
+            ));
+            process::exit(1);
+        }));
+        let connection = Self::new(config, flags, permissions);
+        panic::set_hook(hook);
+        connection
     }
 
     /// Returns a connection with this configuration. Sends nothing.
@@ -85,10 +87,20 @@ impl Connection {
     ) -> anyhow::Result<Self> {
         let agent = HeaderValue::from_static(USER_AGENT);
         config.headers.push((header::USER_AGENT, agent));
-        let namespace = flags.namespace.as_ref();
+        let namespace = flags.namespace().unwrap_or(&config.default_namespace);
+        ensure!(
+            is_object_name(namespace),
+            "{namespace:?} is not a valid namespace"
+        );
+        // The URL may contain a password.
+        let url = config.cluster_url.to_string();
+        let server = match (url.split_once("://"), url.rsplit_once('@')) {
+            (Some((scheme, _)), Some((_, host))) => format!("{scheme}://{host}"),
+            _ => url,
+        };
         Ok(Self {
-            server: config.cluster_url.to_string(),
-            namespace: namespace.unwrap_or(&config.default_namespace).clone(),
+            server,
+            namespace: namespace.to_owned(),
             clients: Clients::from_config(config)?,
             permissions,
             flags: flags.clone(),
@@ -113,7 +125,7 @@ impl Connection {
         call: impl Future<Output = kube::Result<T>>,
     ) -> anyhow::Result<T> {
         // Boxed to keep the callers' futures small.
-        deadline(REQUEST_TIMEOUT, what, Box::pin(call))
+        deadline(self.flags.request_timeout(), what, Box::pin(call))
             .await
             .map_err(|error| explain(&error, &self.permissions, &self.server, &self.namespace))
     }
@@ -171,7 +183,7 @@ impl Connection {
         let object = serde_json::from_value(manifest.clone())?;
         let parameters = PostParams::default();
         let call = Box::pin(api.create(&parameters, &object));
-        deadline(REQUEST_TIMEOUT, what, call)
+        deadline(self.flags.request_timeout(), what, call)
             .await
             .map_err(|error| {
                 if may_have_succeeded(&error) {
@@ -251,10 +263,11 @@ impl Connection {
     }
 
     /// Formats a command to suggest to the user. It includes the connection flags, without which it
-    /// could address an object of the same name elsewhere.
+    /// could address an object of the same name elsewhere. Except for the names of objects, the
+    /// caller quotes what users have written with [`shell_words`].
     pub(crate) fn command(&self, command: &str) -> String {
-        let args = [vec![command.to_owned()], self.flags.to_args()].concat();
-        format!("`{}`", args.join(" "))
+        let flags = shell_words(self.flags.to_args().iter().map(String::as_str));
+        format!("`{}`", format!("{command} {flags}").trim_end())
     }
 
     /// Returns the client for requests that are safe to retry.
@@ -288,7 +301,7 @@ mod tests {
         });
         std::fs::write(file.path(), kubeconfig.to_string()).unwrap();
         let mut flags = ConnectionFlags {
-            kubeconfig: Some(file.path().to_owned()),
+            kubeconfig: Some(file.path().display().to_string()),
             context: Some("prod".to_owned()),
             ..ConnectionFlags::default()
         };

@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DynamicObject, ListParams, ObjectList, ObjectMeta, Request};
 use kube::{Api, ResourceExt as _};
+use operator_runtime::names::is_object_name;
 use operator_runtime::untrusted;
 
 use crate::client::connection::Connection;
@@ -41,12 +42,25 @@ pub(crate) async fn by_kind(
     kind: ObjectKind,
     name: &str,
 ) -> anyhow::Result<Option<Object>> {
+    let found = unparsed(connection, kind, name).await?;
+    found.map(|object| Object::new(kind, object)).transpose()
+}
+
+/// Like [`by_kind`], but returns the object as the API server has it.
+pub(crate) async fn unparsed(
+    connection: &Connection,
+    kind: ObjectKind,
+    name: &str,
+) -> anyhow::Result<Option<DynamicObject>> {
+    anyhow::ensure!(!name.is_empty(), "the name must not be empty");
+    if !is_object_name(name) {
+        return Ok(None);
+    }
     let api = connection.dynamic(&kind.api_resource());
     let what = format!("get {}/{name}", kind.resource());
-    let found = connection
+    connection
         .call_if_exists(what, untrusted::get_whole(&api, name))
-        .await?;
-    found.map(|object| Object::new(kind, object)).transpose()
+        .await
 }
 
 /// Returns the first object of `kinds` that has this name. Skips kinds that the user may not read,
@@ -57,7 +71,6 @@ pub(crate) async fn object(
     kinds: &[ObjectKind],
 ) -> anyhow::Result<Object> {
     let (kinds, name) = parse(text, kinds)?;
-    anyhow::ensure!(!name.is_empty(), "the name must not be empty");
     let mut searched = Vec::new();
     let mut skipped = None;
     for kind in kinds {
@@ -283,6 +296,20 @@ mod tests {
         let error = bad.to_string();
         assert!(error.contains("osartifact/bad"), "{error}");
         assert_eq!(good.name(), "good");
+    }
+
+    #[tokio::test]
+    async fn values_of_newer_operator_are_listed() {
+        let response = r#"{"metadata": {}, "items": [{"metadata": {"name": "new"}, "status": {
+            "phase": "Later", "nodeStatuses": {"a": {"phase": "Later", "step": "Later"}}}}]}"#;
+        let connection = testing::connection(PERMISSIONS, 200, response).await;
+        for kind in ObjectKind::ALL {
+            let listed = list(&connection, *kind, Scope::Namespace).await.unwrap();
+            let [object] = &listed.objects[..] else {
+                panic!("{:?}", listed.unreadable)
+            };
+            assert!(object.is_reconciled() && !object.is_finished());
+        }
     }
 
     #[test]

@@ -1,75 +1,66 @@
-//! Lists and resolves tags, with the credentials of `docker login` or `podman login`. The
-//! client honors `HTTPS_PROXY`, `NO_PROXY` and the CA certificates of the system.
+//! Lists and resolves the tags in a registry, and reads the signatures of its images.
+
+mod attachments;
+mod login;
+mod session;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail};
-use docker_credential::{
-    CredentialRetrievalError, DockerCredential, get_credential, get_podman_credential,
-};
-use oci_client::client::{Certificate, CertificateEncoding, ClientConfig, ClientProtocol};
-use oci_client::errors::{OciDistributionError, OciErrorCode};
-use oci_client::secrets::RegistryAuth;
-use oci_client::{Client, Reference};
-use operator_runtime::names::truncate;
-use tokio::time::timeout;
+use anyhow::{Context as _, bail, ensure};
+use http::Method;
+use oci_spec::distribution::Reference;
+use serde::Deserialize;
+use sha2::{Digest as _, Sha256};
 
-use crate::output::text::one_line;
 use crate::request::tags::PUBLISHER;
 
-/// Timeout of one request, including authentication.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) use attachments::{SIGNATURE_PREDICATE, referrers_tag};
+pub(crate) use session::Refusal;
+use session::Session;
+
 /// Number of tags to request per page. Registries may return fewer; quay.io returns 100.
 const PAGE_SIZE: usize = 1000;
-/// Maximum number of pages for one repository.
+/// Maximum number of pages, and of tags, for one repository.
 const MAX_PAGES: usize = 1000;
+const MAX_TAGS: usize = 100_000;
+/// Maximum size of a page of tags or of a manifest. A registry may put all tags on one page.
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
+/// The length of a SHA-512 digest. Tags are shorter.
+const MAX_NAME_BYTES: usize = 135;
 /// Maximum length of an error, which may quote an HTML page.
 const MAX_ERROR_BYTES: usize = 400;
-/// What a credential helper prints if it has no entry for a registry. Source:
-/// `credentials/error.go` in docker/docker-credential-helpers.
-const HELPER_HAS_NO_ENTRY: &str = "credentials not found in native keychain";
 
 /// A registry, with the path under which it has the Kairos repositories.
 pub(crate) struct Registry {
-    client: Client,
+    session: Session,
     /// Such as `quay.io/kairos`.
     prefix: String,
     is_publisher: bool,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    /// An empty repository may have null.
+    tags: Option<Vec<String>>,
 }
 
 impl Registry {
     /// `prefix` starts with `http://` for a registry without TLS. `ca_file` has PEM certificates to
     /// trust in addition to those of the system. Sends nothing.
     pub(crate) fn new(prefix: &str, ca_file: Option<&Path>) -> anyhow::Result<Self> {
-        let (protocol, prefix) = match prefix.strip_prefix("http://") {
-            Some(prefix) => (ClientProtocol::Http, prefix),
-            None => (ClientProtocol::Https, prefix.trim_start_matches("https://")),
+        let (has_tls, prefix) = match prefix.strip_prefix("http://") {
+            Some(prefix) => (false, prefix),
+            None => (true, prefix.trim_start_matches("https://")),
         };
-        let mut config = ClientConfig {
-            protocol,
-            ..ClientConfig::default()
-        };
-        if let Some(path) = ca_file {
-            let failed = || format!("failed to read {}", path.display());
-            config.extra_root_certificates.push(Certificate {
-                encoding: CertificateEncoding::Pem,
-                data: fs::read(path).with_context(failed)?,
-            });
-        }
-        // Fails only if a provider is already installed.
-        #[expect(
-            deprecated,
-            reason = "ring has no post-quantum algorithms, but kube uses it too, and aws-lc would \
-                      add a large C library"
-        )]
-        let provider = rustls::crypto::ring::default_provider();
-        provider.install_default().ok();
+        // Every error names the registry, and would print the password.
+        ensure!(
+            !prefix.contains('@'),
+            "--registry cannot contain credentials. Use `docker login` instead."
+        );
         let prefix = prefix.trim_end_matches('/');
         Ok(Self {
-            client: Client::try_from(config).context("failed to create a registry client")?,
+            session: Session::new(has_tls, ca_file)?,
             prefix: prefix.to_owned(),
             is_publisher: prefix == PUBLISHER,
         })
@@ -98,13 +89,7 @@ impl Registry {
         let image = format!("{}:{tag}", self.image(repository));
         let failed = || format!("failed to get the digest of {image}");
         let reference: Reference = image.parse().with_context(failed)?;
-        let host = reference.resolve_registry();
-        let login = Login::find(host);
-        let auth = login.auth();
-        let request = self.client.fetch_manifest_digest(&reference, &auth);
-        send(Box::pin(request), host, &login)
-            .await
-            .with_context(failed)
+        self.resolve(&reference, tag).await.with_context(failed)
     }
 
     /// Like [`Self::digest`], but returns `None` if the registry answers that it has no such tag.
@@ -113,26 +98,36 @@ impl Registry {
         repository: &str,
         tag: &str,
     ) -> anyhow::Result<Option<String>> {
-        match self.digest(repository, tag).await {
-            Err(error) if matches!(error.downcast_ref(), Some(Refusal::NotFound(_))) => Ok(None),
-            found => found.map(Some),
-        }
+        unless_missing(self.digest(repository, tag).await)
     }
 
-    async fn read_pages(&self, reference: &Reference) -> anyhow::Result<Vec<String>> {
-        let host = reference.resolve_registry();
-        let login = Login::find(host);
-        let auth = login.auth();
+    async fn resolve(&self, repository: &Reference, tag: &str) -> anyhow::Result<String> {
+        let path = format!("manifests/{tag}");
+        // Docker Hub counts a GET as a pull.
+        let head = self.session.request(Method::HEAD, repository, &path, 0);
+        if let Some(digest) = head.await?.digest {
+            ensure!(is_plain(&digest), "the registry has sent an invalid digest");
+            return Ok(digest);
+        }
+        let manifest = self.get(repository, &path, MAX_RESPONSE_BYTES).await?;
+        Ok(format!("sha256:{:x}", Sha256::digest(manifest)))
+    }
+
+    async fn read_pages(&self, repository: &Reference) -> anyhow::Result<Vec<String>> {
         let mut tags = BTreeSet::new();
-        let mut last = None::<String>;
+        let mut last = String::new();
         for _ in 0..MAX_PAGES {
-            let request = self
-                .client
-                .list_tags(reference, &auth, Some(PAGE_SIZE), last.as_deref());
-            let page = send(Box::pin(request), host, &login).await?.tags;
+            let path = format!("tags/list?n={PAGE_SIZE}{last}");
+            let page = self.get(repository, &path, MAX_RESPONSE_BYTES).await?;
+            let page: Page = serde_json::from_slice(&page)
+                .ok()
+                .context("the response is not a list of tags. Check --registry.")?;
             let known = tags.len();
-            last = page.last().cloned();
-            tags.extend(page);
+            for tag in page.tags.into_iter().flatten().filter(|tag| is_plain(tag)) {
+                last = format!("&last={tag}");
+                tags.insert(tag);
+                ensure!(tags.len() <= MAX_TAGS, "there are more than {MAX_TAGS}");
+            }
             // The last page is empty, or a repetition if the registry does not paginate.
             if tags.len() == known {
                 return Ok(tags.into_iter().collect());
@@ -140,147 +135,34 @@ impl Registry {
         }
         bail!("there are more than {MAX_PAGES} pages")
     }
-}
 
-/// Awaits a request with a timeout, and adds the remedy to its error.
-async fn send<T>(
-    request: impl Future<Output = Result<T, OciDistributionError>>,
-    host: &str,
-    login: &Login,
-) -> anyhow::Result<T> {
-    timeout(REQUEST_TIMEOUT, request)
-        .await
-        .ok()
-        .with_context(|| format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))?
-        .map_err(|error| {
-            let refusal = Refusal::classify(&error);
-            let explained = explain(error, host, login);
-            match refusal {
-                Some(refusal) => refusal(explained.to_string()).into(),
-                None => explained,
-            }
-        })
-}
-
-/// The error of a registry that works, but does not give what was asked for. Contains the message.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Refusal {
-    #[error("{0}")]
-    NotFound(String),
-    #[error("{0}")]
-    Denied(String),
-}
-
-impl Refusal {
-    /// Returns the variant for an error, or `None` if the registry or the network has failed.
-    fn classify(error: &OciDistributionError) -> Option<fn(String) -> Self> {
-        use OciDistributionError as Error;
-        use OciErrorCode as Code;
-        match error {
-            Error::ServerError { code: 404, .. } => Some(Self::NotFound),
-            Error::ServerError { code: 403, .. }
-            | Error::UnauthorizedError { .. }
-            | Error::AuthenticationFailure(_) => Some(Self::Denied),
-            Error::RegistryError { envelope, .. } => match envelope.errors.first()?.code {
-                Code::ManifestUnknown | Code::NameUnknown | Code::NotFound => Some(Self::NotFound),
-                Code::Denied | Code::Unauthorized => Some(Self::Denied),
-                _ => None,
-            },
-            _ => None,
-        }
+    async fn get(
+        &self,
+        repository: &Reference,
+        path: &str,
+        max_bytes: usize,
+    ) -> anyhow::Result<Vec<u8>> {
+        let request = self
+            .session
+            .request(Method::GET, repository, path, max_bytes);
+        Ok(request.await?.body)
     }
 }
 
-/// What `docker login` or `podman login` has stored for a registry.
-enum Login {
-    Password {
-        user: String,
-        password: String,
-    },
-    Missing,
-    /// The cause and its remedy.
-    Unusable(String),
-}
-
-impl Login {
-    fn auth(&self) -> RegistryAuth {
-        match self {
-            Self::Password { user, password } => {
-                RegistryAuth::Basic(user.clone(), password.clone())
-            }
-            // Try without credentials, which works for public repositories.
-            Self::Missing | Self::Unusable(_) => RegistryAuth::Anonymous,
-        }
-    }
-
-    fn find(host: &str) -> Self {
-        let docker = Self::from_lookup(get_credential(host));
-        if let Self::Password { .. } = docker {
-            return docker;
-        }
-        match (docker, Self::from_lookup(get_podman_credential(host))) {
-            (_, podman @ Self::Password { .. }) | (Self::Missing, podman) => podman,
-            (docker, _) => docker,
-        }
-    }
-
-    fn from_lookup(found: Result<DockerCredential, CredentialRetrievalError>) -> Self {
-        use CredentialRetrievalError as Error;
-        let cause = match found {
-            Ok(DockerCredential::UsernamePassword(user, password)) => {
-                return Self::Password { user, password };
-            }
-            // The library reports a missing file as a read error.
-            Err(Error::NoCredentialConfigured | Error::ConfigNotFound | Error::ConfigReadError) => {
-                return Self::Missing;
-            }
-            Err(Error::HelperFailure { stdout, .. }) if stdout.trim() == HELPER_HAS_NO_ENTRY => {
-                return Self::Missing;
-            }
-            // oci-client cannot exchange an identity token for an access token.
-            Ok(DockerCredential::IdentityToken(_)) => {
-                "identity tokens are not supported. Log in with a password or an access token"
-                    .to_owned()
-            }
-            Err(Error::HelperFailure {
-                helper,
-                stdout,
-                stderr,
-            }) => {
-                let output = one_line(&format!("{stdout} {stderr}"));
-                format!(
-                    "{helper} failed: {}",
-                    truncate(output.trim(), MAX_ERROR_BYTES)
-                )
-            }
-            Err(Error::HelperCommunicationError) => {
-                "the credential helper cannot be run. Check that it is in PATH".to_owned()
-            }
-            Err(error) => error.to_string(),
-        };
-        Self::Unusable(cause)
+fn unless_missing<T>(found: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+    match found {
+        Err(error) if matches!(error.downcast_ref(), Some(Refusal::NotFound(_))) => Ok(None),
+        found => found.map(Some),
     }
 }
 
-/// Returns the error followed by its remedy.
-fn explain(error: OciDistributionError, host: &str, login: &Login) -> anyhow::Error {
-    let remedy = match (&error, login) {
-        (OciDistributionError::UnauthorizedError { .. }, Login::Missing) => {
-            return anyhow!("the registry requires a login. Run `docker login {host}`.");
-        }
-        (OciDistributionError::UnauthorizedError { .. }, Login::Unusable(cause)) => {
-            return anyhow!("the registry requires a login, and yours cannot be used: {cause}");
-        }
-        (OciDistributionError::UnauthorizedError { .. }, Login::Password { .. }) => {
-            return anyhow!("the registry rejected your credentials. Run `docker login {host}`.");
-        }
-        (OciDistributionError::RequestError(_), _) => {
-            "Use --registry for a mirror, --ca-file for a private CA, or HTTPS_PROXY for a proxy"
-        }
-        _ => "Check --registry",
-    };
-    let cause = one_line(&format!("{:#}", anyhow::Error::new(error)));
-    anyhow!("{}. {remedy}.", truncate(&cause, MAX_ERROR_BYTES))
+/// Returns `true` if a registry's text has only the characters of tags and digests. Such text
+/// becomes a part of URLs, of `spec.image`, and of output that users give to a shell.
+fn is_plain(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-:".contains(&byte);
+    (1..=MAX_NAME_BYTES).contains(&text.len())
+        && !text.starts_with(['.', '-'])
+        && text.bytes().all(is_allowed)
 }
 
 #[cfg(test)]
@@ -350,19 +232,64 @@ pub(crate) mod tests {
         );
     }
 
-    #[test]
-    fn helper_failure_differs_from_missing_entry() {
-        let login = |stdout: &str| {
-            Login::from_lookup(Err(CredentialRetrievalError::HelperFailure {
-                helper: "docker-credential-pass".to_owned(),
-                stdout: format!("{stdout}\n"),
-                stderr: String::new(),
-            }))
-        };
-        assert!(matches!(login(HELPER_HAS_NO_ENTRY), Login::Missing));
-        let expected = "docker-credential-pass failed: the keyring is locked";
-        let locked = login("the keyring is locked");
-        assert!(matches!(locked, Login::Unusable(cause) if cause == expected));
+    #[tokio::test]
+    async fn expired_token_is_renewed() {
+        let issued = Mutex::new(0);
+        let address = testing::serve(move |address, request| {
+            let mut issued = issued.lock().unwrap();
+            if request.starts_with("GET /auth") {
+                *issued += 1;
+                let token = serde_json::json!({"access_token": issued.to_string()});
+                return ("200 OK".to_owned(), token.to_string());
+            }
+            if request.contains(&format!("Bearer {issued}\r\n")) {
+                *issued += 1;
+                return ("200 OK".to_owned(), r#"{"tags": ["v1"]}"#.to_owned());
+            }
+            let challenge = format!("www-authenticate: Bearer realm=\"http://{address}/auth\"");
+            (format!("401 -\r\n{challenge}"), String::new())
+        });
+        let registry = Registry::new(&format!("http://{}", address.await), None).unwrap();
+        assert_eq!(registry.tags("a").await.unwrap(), ["v1"]);
+    }
+
+    #[tokio::test]
+    async fn text_for_shell_is_no_tag_or_digest() {
+        let address = testing::serve(|_, _| {
+            let head = "200 OK\r\ndocker-content-digest: sha256:$(reboot)";
+            let page = r#"{"tags": ["$(reboot)-v1", "--force", "v1"]}"#;
+            (head.to_owned(), page.to_owned())
+        });
+        let registry = Registry::new(&format!("http://{}", address.await), None).unwrap();
+        assert_eq!(registry.tags("a").await.unwrap(), ["v1"]);
+        assert!(registry.digest("a", "v1").await.is_err());
+    }
+
+    #[tokio::test]
+    async fn manifest_without_header_is_hashed() {
+        let address = testing::serve(|_, _| ("200 OK".to_owned(), "{}".to_owned()));
+        let registry = Registry::new(&format!("http://{}", address.await), None).unwrap();
+        assert_eq!(
+            registry.digest("a", "v1").await.unwrap(),
+            "sha256:44136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a"
+        );
+    }
+
+    #[tokio::test]
+    async fn too_many_tags_name_limit() {
+        let tags: Vec<String> = (0..=MAX_TAGS).map(|tag| tag.to_string()).collect();
+        let page = serde_json::json!({"tags": tags}).to_string();
+        let address = testing::serve(move |_, request| {
+            let body = if request.contains("/tags/") {
+                &page
+            } else {
+                ""
+            };
+            ("200 OK".to_owned(), body.to_owned())
+        });
+        let registry = Registry::new(&format!("http://{}", address.await), None).unwrap();
+        let error = format!("{:#}", registry.tags("a").await.unwrap_err());
+        assert!(error.ends_with("more than 100000"), "{error}");
     }
 
     #[tokio::test]
@@ -372,7 +299,7 @@ pub(crate) mod tests {
                 "401 -\r\nwww-authenticate: Basic realm=\"a\"",
                 "requires a login",
             ),
-            ("404 Not Found", "code: 404, message: . Check --registry"),
+            ("404 Not Found", "404 Not Found. Check --registry"),
         ] {
             let address = testing::serve(move |_, _| (head.to_owned(), String::new())).await;
             let registry = Registry::new(&format!("http://{address}"), None).unwrap();

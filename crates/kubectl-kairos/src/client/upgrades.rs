@@ -97,7 +97,8 @@ fn is_preview(upgrade: &DynamicObject) -> bool {
 }
 
 /// Returns the name that the user gave, or else KIND/NAME of the only operation that the command
-/// can mean, with a connection to its namespace. Only `--namespace` confines the search.
+/// can mean, with a connection to its namespace. Only `--namespace` confines the search, also if
+/// it is empty and so means the namespace of the context.
 pub(crate) async fn named_or_only(
     flags: &ConnectionFlags,
     permissions: Permissions,

@@ -1,7 +1,7 @@
 //! `kubectl kairos images`: shows the newest images for the nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::ensure;
@@ -10,7 +10,7 @@ use kube::ResourceExt as _;
 
 use crate::client::connection::Connection;
 use crate::client::registry::Registry;
-use crate::flags::ConnectionFlags;
+use crate::flags::{ConnectionFlags, given};
 use crate::output::terminal::{note, print};
 use crate::output::text::table;
 use crate::render::summary::abbreviate_names;
@@ -33,7 +33,7 @@ pub(crate) struct ImagesArguments {
     registry: String,
     /// PEM file with CA certificates to trust in addition to those of the system.
     #[arg(long, value_name = "FILE")]
-    ca_file: Option<PathBuf>,
+    ca_file: Option<String>,
     /// Show only images with the same Kubernetes minor version as the nodes, or with the next one.
     #[arg(long, value_name = "MINOR")]
     kubernetes: Option<Minor>,
@@ -129,7 +129,7 @@ async fn search(nodes: &[Node], registry: &Registry, wanted: Option<Minor>) -> S
 async fn remove_unapproved(registry: &Registry, tags: &mut Vec<String>) -> Option<String> {
     let approved = match approved_version(registry).await {
         Ok(Some(approved)) => approved,
-        Ok(None) => return Some(unknown_approval(registry)),
+        Ok(None) => return Some(format!("warning: {}", unknown_approval(registry))),
         Err(error) => return Some(format!("warning: {error:#}")),
     };
     tags.retain(|tag| {
@@ -145,7 +145,10 @@ pub(crate) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let connection = Connection::open(flags, PERMISSIONS).await?;
     let nodes = connection.nodes().await?;
-    let registry = Registry::new(&arguments.registry, arguments.ca_file.as_deref())?;
+    let registry = Registry::new(
+        given(Some(&arguments.registry)).unwrap_or(PUBLISHER),
+        given(arguments.ca_file.as_ref()).map(Path::new),
+    )?;
     let Search { found, missing } = search(&nodes, &registry, arguments.kubernetes).await;
     ensure!(
         !found.is_empty(),

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
 use api_types::conditions::Reason;
-use api_types::names::{ANNOTATION_RETRY_NODES, ANNOTATION_RETRY_OF};
+use api_types::names::{ANNOTATION_DRAIN_DEFAULTS, ANNOTATION_RETRY_NODES, ANNOTATION_RETRY_OF};
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase};
 use api_types::nodeopupgrade::UpgradePhase;
 use k8s_openapi::api::core::v1::Node;
@@ -168,9 +168,14 @@ fn node_op(previous: &Operation) -> anyhow::Result<Value> {
             spec.include_nodes.push(name.clone());
         }
     }
+    let annotations = previous.metadata.annotations.as_ref();
+    let drain_defaults = annotations.and_then(|all| all.get(ANNOTATION_DRAIN_DEFAULTS));
     let metadata = json!({
         "generateName": format!("{}-", previous.name()),
-        "annotations": {ANNOTATION_RETRY_OF: previous.metadata.uid},
+        "annotations": {
+            ANNOTATION_RETRY_OF: previous.metadata.uid,
+            ANNOTATION_DRAIN_DEFAULTS: drain_defaults,
+        },
     });
     let fields = json!({"metadata": metadata, "spec": spec});
     Ok(manifest::<NodeOp>(fields))
@@ -324,6 +329,16 @@ mod tests {
             previous.status.image = serde_json::from_value(image).unwrap();
             assert_eq!(node_op(&previous).unwrap()["spec"]["image"], expected);
         }
+    }
+
+    #[test]
+    fn new_node_op_keeps_drain_defaults() {
+        let mut previous = operation("Failed", &[("a".to_owned(), node("Failed", ""))]);
+        previous.spec = json!({"command": ["true"]});
+        let annotation = (ANNOTATION_DRAIN_DEFAULTS.to_owned(), "upgrade".to_owned());
+        previous.metadata.annotations = Some([annotation].into());
+        let annotations = &node_op(&previous).unwrap()["metadata"]["annotations"];
+        assert_eq!(annotations[ANNOTATION_DRAIN_DEFAULTS], "upgrade");
     }
 
     #[test]

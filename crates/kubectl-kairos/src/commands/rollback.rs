@@ -8,7 +8,10 @@ use api_types::NodeExt as _;
 use api_types::NodeOp;
 use api_types::detection::uses_trusted_boot;
 use api_types::names::LABEL_NODEOPUPGRADE;
-use api_types::nodeop::{NodeOpSpec, NodeOpStatus, NodeReason, NodeStatus};
+use api_types::nodeop::{
+    DrainOptions, NodeOpSpec, NodeOpStatus, NodeReason, NodeStatus, lists_node,
+};
+use api_types::nodeopupgrade::UpgradeDrainOptions;
 use api_types::rollback::{self, RollbackScope};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{LocalObjectReference, Node};
@@ -86,11 +89,17 @@ impl AgentImage {
 }
 
 /// Returns the NodeOp that rolls the selected nodes back.
-fn node_op(nodes: &[&str], namespace: Option<&str>, agent_image: &AgentImage) -> Value {
+fn node_op(
+    nodes: &[&str],
+    namespace: Option<&str>,
+    agent_image: &AgentImage,
+    drain_options: DrainOptions,
+) -> Value {
     let nodes = nodes.iter().map(|node| (*node).to_owned()).collect();
     let spec = NodeOpSpec {
         // A kubelet may ask for the credentials even if it has the image.
         image_pull_secrets: agent_image.pull_secrets.clone(),
+        drain_options: Some(drain_options),
         ..rollback::spec(nodes, &agent_image.name, &RollbackScope::AnyImage)
     };
     manifest::<NodeOp>(json!({
@@ -111,11 +120,24 @@ pub(crate) async fn run(
         .collect();
     let connection = Connection::open(flags, PERMISSIONS).await?;
     let known = connection.nodes().await?;
+    let upgrades = node_ops_of_upgrades(&connection).await?;
     let image = match &arguments.agent_image {
         Some(image) => AgentImage::without_secrets(image),
-        None => agent_image(&connection, &names, &arguments.operator_namespace).await?,
+        None => {
+            agent_image(
+                &connection,
+                &upgrades,
+                &names,
+                &arguments.operator_namespace,
+            )
+            .await?
+        }
     };
-    let manifest = node_op(&names, flags.namespace.as_deref(), &image);
+    let selected = known
+        .iter()
+        .filter(|node| names.contains(&&*node.name_any()));
+    let drain_options = drain_options(&upgrades, selected);
+    let manifest = node_op(&names, flags.namespace(), &image, drain_options);
     if arguments.dry_run.print(&manifest)? {
         return Ok(ExitCode::SUCCESS);
     }
@@ -174,23 +196,81 @@ fn console_advice(status: &NodeOpStatus, known: &[Node]) -> Vec<String> {
     lines
 }
 
-/// Returns the image of the node agent that the nodes are most likely to have. The image runs as
-/// root, so only upgrades in the namespace of the rollback are trusted: a user who can create a
-/// NodeOp there is root on the nodes anyway.
-async fn agent_image(
-    connection: &Connection,
-    nodes: &[&str],
-    operator_namespace: &str,
-) -> anyhow::Result<AgentImage> {
+/// Returns the NodeOps from which the rollback takes its settings. Their agent image runs as root,
+/// so only upgrades in the namespace of the rollback are trusted: a user who can create a NodeOp
+/// there is root on the nodes anyway.
+async fn node_ops_of_upgrades(connection: &Connection) -> anyhow::Result<Vec<NodeOp>> {
     let api = connection.dynamic(&Kind::NodeOp.api_resource());
     let selector = ListParams::default().labels(LABEL_NODEOPUPGRADE);
     let list = untrusted::list(&api, &selector);
     let objects = connection
         .call("list the NodeOps of upgrades", list)
         .await?;
-    let node_ops: Vec<_> = objects.into_iter().map(NodeOp::readable_parts).collect();
-    if let Some(image) = image_of_last_upgrade(&node_ops, nodes)? {
-        return Ok(with_secrets(&node_ops, image));
+    Ok(objects.into_iter().map(NodeOp::readable_parts).collect())
+}
+
+/// Returns the drain options of the last upgrade of these nodes. If they had different upgrades,
+/// the rollback evicts only what all of them would.
+fn drain_options<'a>(node_ops: &[NodeOp], nodes: impl Iterator<Item = &'a Node>) -> DrainOptions {
+    let default = DrainOptions::from(&UpgradeDrainOptions::default());
+    let of_last_upgrade = |node: &Node| {
+        node_ops
+            .iter()
+            .filter_map(|node_op| {
+                let statuses = node_op.status.as_ref().map(|status| &status.node_statuses);
+                let entry = statuses.and_then(|statuses| statuses.get(&node.name_any()));
+                // The NodeOp of a later attempt excludes the nodes that have completed.
+                let has_run = entry.is_some_and(|entry| entry.reboot_status.is_some())
+                    || lists_node(&node_op.spec.exclude_nodes, node);
+                let options = node_op.spec.drain_options.as_ref()?;
+                (has_run || entry.is_some())
+                    .then(|| ((has_run, node_op.creation_timestamp()), options))
+            })
+            .max_by(|(one, _), (other, _)| one.cmp(other))
+            .map_or(&default, |(_, options)| options)
+            .clone()
+    };
+    nodes
+        .map(of_last_upgrade)
+        .reduce(|one, other| most_careful(&one, &other))
+        .unwrap_or_else(|| default.clone())
+}
+
+fn most_careful(one: &DrainOptions, other: &DrainOptions) -> DrainOptions {
+    /// Returns the value of a field for which `rank` is highest.
+    fn highest<T, R: Ord>(one: T, other: T, rank: impl Fn(&T) -> R) -> T {
+        std::cmp::max_by_key(one, other, rank)
+    }
+    DrainOptions {
+        enabled: one.enabled && other.enabled,
+        force: one.force && other.force,
+        // Without a value, or with a negative one, each Pod has its own grace period.
+        grace_period_seconds: highest(
+            one.grace_period_seconds,
+            other.grace_period_seconds,
+            |seconds| (seconds.is_none_or(i32::is_negative), *seconds),
+        ),
+        ignore_daemon_sets: one.ignore_daemon_sets && other.ignore_daemon_sets,
+        delete_empty_dir_data: highest(
+            one.delete_empty_dir_data,
+            other.delete_empty_dir_data,
+            |deletes| (*deletes == Some(false), deletes.is_none()),
+        ),
+        timeout_seconds: highest(one.timeout_seconds, other.timeout_seconds, |seconds| {
+            (*seconds == 0, *seconds)
+        }),
+    }
+}
+
+/// Returns the image of the node agent that the nodes are most likely to have.
+async fn agent_image(
+    connection: &Connection,
+    node_ops: &[NodeOp],
+    nodes: &[&str],
+    operator_namespace: &str,
+) -> anyhow::Result<AgentImage> {
+    if let Some(image) = image_of_last_upgrade(node_ops, nodes)? {
+        return Ok(with_secrets(node_ops, image));
     }
     let image = controller_image(connection, operator_namespace).await?;
     Ok(AgentImage::without_secrets(&image))
@@ -307,7 +387,7 @@ mod tests {
     fn node_op_reboots_one_node_at_a_time() {
         let names = ["worker-1", "worker-2"];
         let image = AgentImage::without_secrets("localhost/nodeop-controller:0.1.0");
-        let manifest = node_op(&names, None, &image);
+        let manifest = node_op(&names, None, &image, drain_options(&[], [].iter()));
         serde_json::from_value::<NodeOp>(manifest.clone()).unwrap();
         insta::assert_snapshot!(serde_saphyr::to_string(&manifest).unwrap());
     }
@@ -341,12 +421,64 @@ mod tests {
     }
 
     #[test]
+    fn drain_options_come_from_last_upgrade() {
+        let upgrade = |day: u8, spec: Value, nodes: Value| -> NodeOp {
+            let metadata = json!({"creationTimestamp": format!("2026-12-0{day}T00:00:00Z")});
+            let mut node_op =
+                json!({"metadata": metadata, "spec": spec, "status": {"nodeStatuses": nodes}});
+            node_op["spec"]["command"] = json!([]);
+            serde_json::from_value(node_op).unwrap()
+        };
+        let rebooted = json!({"phase": "Completed", "rebootStatus": RebootStatus::Completed});
+        let skipped = json!({"phase": "Completed", "reason": "Skipped"});
+        let careful = json!({"enabled": true, "deleteEmptyDirData": false, "timeoutSeconds": 0});
+        let bold = json!({"enabled": true, "deleteEmptyDirData": true, "force": true,
+            "gracePeriodSeconds": 5});
+        let node_ops = [
+            upgrade(
+                1,
+                json!({"drainOptions": bold}),
+                json!({"a": rebooted, "b": rebooted}),
+            ),
+            upgrade(
+                2,
+                json!({"drainOptions": careful, "excludeNodes": ["earlier"]}),
+                json!({"a": rebooted, "b": skipped, "rechecked": skipped}),
+            ),
+            // This one has written the recovery system.
+            upgrade(3, json!({}), json!({"a": rebooted})),
+        ];
+        let default = json!({"enabled": true});
+        for (names, expected) in [
+            (&["a"][..], &careful),
+            (&["b"], &bold),
+            (&["earlier"], &careful),
+            (&["rechecked"], &careful),
+            (&["new"], &default),
+            (&["b", "a"], &careful),
+            (&["b", "new"], &default),
+        ] {
+            let nodes: Vec<Node> = names.iter().map(|name| ready_node(name, "True")).collect();
+            let options = drain_options(&node_ops, nodes.iter());
+            let manifest = node_op(names, None, &AgentImage::without_secrets("agent"), options);
+            let rollback: NodeOp = serde_json::from_value(manifest).unwrap();
+            let expected = serde_json::from_value(expected.clone()).unwrap();
+            assert_eq!(rollback.drain_options(), expected, "{names:?}");
+        }
+    }
+
+    #[test]
     fn pull_secrets_come_from_upgrade() {
         let secrets = json!([{"name": "registry"}]);
         let spec = json!({"command": [], "advanced": {"agentImage": "agent"},
             "imagePullSecrets": secrets});
         let upgrade = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
-        let manifest = node_op(&["a"], None, &with_secrets(&[upgrade], "agent"));
+        let manifest = node_op(
+            &["a"],
+            None,
+            &with_secrets(&[upgrade], "agent"),
+            DrainOptions::default(),
+        );
         assert_eq!(manifest["spec"]["imagePullSecrets"], secrets);
     }
 

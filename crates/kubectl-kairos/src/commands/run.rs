@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
 use api_types::NodeOp;
+use api_types::names::{ANNOTATION_DRAIN_DEFAULTS, VALUE_UPGRADE};
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
@@ -20,7 +21,7 @@ use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
 use crate::output::terminal::{note, paragraph};
 use crate::render::progress::Verbosity;
 use crate::render::summary::groups;
-use crate::request::manifest::{manifest, upgrade_drain_options};
+use crate::request::manifest::manifest;
 use crate::request::rbac::Permissions;
 use crate::request::selector;
 use crate::state::object::{ObjectKind, Scope};
@@ -92,9 +93,18 @@ pub(crate) struct RunArguments {
 
 /// Returns the NodeOp for these arguments, as users would write it.
 pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyhow::Result<Value> {
+    let script;
     let mut command = match arguments.command.as_slice() {
         [] => vec!["true"],
-        [line] if line.contains(char::is_whitespace) => vec!["sh", "-c", line],
+        [text] if text.contains(char::is_whitespace) => {
+            // In "$(cat FILE)", a file from Windows keeps its byte order mark and carriage returns,
+            // which a shell would take for parts of words.
+            script = text
+                .trim_start_matches('\u{feff}')
+                .trim_end_matches('\r')
+                .replace("\r\n", "\n");
+            vec!["sh", "-c", &script]
+        }
         args => args.iter().map(String::as_str).collect(),
     };
     let outage = reboot::outage(&command);
@@ -120,7 +130,7 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
     if arguments.reboot {
         // A NodeOp that cordons or reboots has a concurrency of 1 by default.
         spec["cordon"] = json!(true);
-        spec["drainOptions"] = upgrade_drain_options();
+        spec["drainOptions"] = json!({"enabled": true});
         spec["rebootOnSuccess"] = json!(true);
     } else {
         spec["nodeReadyTimeoutSeconds"] = json!(READY_SECONDS);
@@ -130,6 +140,7 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
         "name": arguments.name,
         "generateName": arguments.name.is_none().then_some(prefix),
         "namespace": namespace,
+        "annotations": arguments.reboot.then(|| json!({ANNOTATION_DRAIN_DEFAULTS: VALUE_UPGRADE})),
     });
     let fields = json!({"metadata": metadata, "spec": spec});
     Ok(manifest::<NodeOp>(fields))
@@ -185,7 +196,7 @@ pub(crate) async fn run(
     flags: &ConnectionFlags,
     arguments: &RunArguments,
 ) -> anyhow::Result<ExitCode> {
-    let manifest = node_op(arguments, flags.namespace.as_deref())?;
+    let manifest = node_op(arguments, flags.namespace())?;
     if arguments.reboot {
         return run_with_reboot(flags, arguments, manifest).await;
     }
@@ -341,7 +352,7 @@ mod tests {
     fn reboot_drains_like_upgrade() {
         let node_op: NodeOp = serde_json::from_value(build("--reboot", &[]).unwrap()).unwrap();
         assert_eq!(
-            json!(node_op.spec.drain_options),
+            json!(node_op.drain_options()),
             json!(UpgradeDrainOptions::default())
         );
     }
@@ -388,5 +399,20 @@ mod tests {
                 assert!(error.contains("use --reboot"), "{error}");
             }
         }
+    }
+
+    #[test]
+    fn script_from_windows_loses_carriage_returns() {
+        let args = [
+            "kubectl-kairos",
+            "run",
+            "--",
+            "\u{feff}cd /host\r\ntouch a\r",
+        ];
+        let Command::Run(arguments) = Cli::parse_from(args).command else {
+            panic!("not the command run")
+        };
+        let command = &node_op(&arguments, None).unwrap()["spec"]["command"];
+        assert_eq!(*command, json!(["sh", "-c", "cd /host\ntouch a"]));
     }
 }

@@ -2,7 +2,11 @@
 
 use std::process::ExitCode;
 
+use anyhow::Context as _;
+use api_types::names::LABEL_NODEOPUPGRADE;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use serde_json::{Value, json};
 
 use crate::client::connection::Connection;
 use crate::client::find::{self, Listing};
@@ -53,6 +57,10 @@ pub(crate) struct StatusArguments {
     /// List the operations and builds of all namespaces.
     #[arg(short = 'A', long, conflicts_with = "object")]
     all_namespaces: bool,
+    /// Print the object as JSON. Without NAME, prints the objects in `items`, and the versions and
+    /// states of the nodes in `nodes`.
+    #[arg(short, long, value_parser = ["json"], conflicts_with = "watch")]
+    output: Option<String>,
 }
 
 /// Prints the status. Exits with 1 for a failed build, and with `--watch` for a failed operation.
@@ -67,6 +75,9 @@ pub(crate) async fn run(
         } else {
             Scope::Namespace
         };
+        if arguments.output.is_some() {
+            return print_overview_as_json(&connection, scope).await;
+        }
         return print_overview(&connection, scope).await;
     }
     let (connection, name) = upgrades::named_or_only(
@@ -79,6 +90,15 @@ pub(crate) async fn run(
     let object = find::object(&connection, &name, ObjectKind::ALL).await?;
     if arguments.watch {
         return watch(&connection, object.kind(), object.name()).await;
+    }
+    if arguments.output.is_some() {
+        let stored = find::unparsed(&connection, object.kind(), object.name()).await?;
+        let stored = stored.with_context(|| format!("{object} was deleted"))?;
+        print(&[serde_json::to_string_pretty(&stored)?])?;
+        return Ok(match &object {
+            Object::Operation(_) => ExitCode::SUCCESS,
+            Object::Artifact(artifact) => artifact.exit_code(),
+        });
     }
     let (inventory, exit_code) = match &object {
         Object::Operation(operation) => {
@@ -118,6 +138,24 @@ pub(crate) async fn run(
         note(&terminal::paragraph(&format!("warning: {problem}")).join("\n"));
     }
     Ok(exit_code)
+}
+
+/// Prints nothing if a list fails, because a script would take a part for the whole.
+async fn print_overview_as_json(connection: &Connection, scope: Scope) -> anyhow::Result<ExitCode> {
+    let mut items = Vec::new();
+    for &kind in ObjectKind::ALL {
+        items.extend(find::list_unparsed(connection, kind, scope).await?);
+    }
+    // As in the table, an upgrade stands for its NodeOps.
+    items.retain(|item| !item.labels().contains_key(LABEL_NODEOPUPGRADE));
+    let nodes: Vec<Value> = connection
+        .nodes()
+        .await?
+        .iter()
+        .map(overview::node_as_json)
+        .collect();
+    print(&[format!("{:#}", json!({"items": items, "nodes": nodes}))])?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Prints all operations and builds, and the versions that the nodes run. If a list fails, prints

@@ -17,8 +17,8 @@ use api_types::{ImageReference, NodeOp, NodeOpUpgrade};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::DynamicObject;
 use kube::{Api, Resource as _, ResourceExt as _};
-use oci_client::Reference;
 use operator_runtime::merge_patch::difference;
+use operator_runtime::names::is_image_reference;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -30,7 +30,7 @@ use crate::client::watch::watch;
 use crate::commands::retry;
 use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
 use crate::output::terminal;
-use crate::output::text::duration;
+use crate::output::text::{duration, shell_words};
 use crate::render::preview;
 use crate::render::progress::Verbosity;
 use crate::request::manifest::{manifest, remove_nulls};
@@ -82,7 +82,7 @@ pub(crate) struct UpgradeArguments {
     #[arg(value_parser = image_argument, required_unless_present = "latest")]
     image: Option<String>,
     /// Show the node order and any blockers without upgrading. One node of each group then pulls
-    /// the image and runs the preflight check.
+    /// the image and runs the preflight check. Exits with 1 for a blocker or a failed check.
     #[arg(long, conflicts_with = "detach")]
     preview: bool,
     /// With --preview, skip the preflight check, so that no node pulls the image.
@@ -103,7 +103,8 @@ pub(crate) struct UpgradeArguments {
     // A heading applies to the flags that follow it.
     #[command(flatten, next_help_heading = "Rollout")]
     rollout: RolloutFlags,
-    /// If the upgrade fails, roll the failed nodes back to their previous image.
+    /// With =false, failed nodes keep the image. By default, an upgrade that stops at its first
+    /// failure rolls them back. Without a value, also rolls back an earlier failure.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     rollback_on_failure: Option<bool>,
@@ -163,11 +164,8 @@ impl UpgradeArguments {
 /// of an object are valid images without one. Any new image starts an attempt, so such a mistake
 /// would delete the logs of the previous attempt.
 fn image_argument(text: &str) -> anyhow::Result<String> {
-    // The parser does not know registries with an IPv6 address.
-    let is_valid = text.starts_with('[') || text.parse::<Reference>().is_ok();
     let image = ImageReference::new(text);
-    let has_digest = image.digest().is_some_and(|digest| digest.contains(':'));
-    let is_image = is_valid && (image.tag().is_some() || has_digest);
+    let is_image = is_image_reference(text) && image.tag().or(image.digest()).is_some();
     anyhow::ensure!(
         is_image || from_build::artifact_name(text).is_some(),
         "expected REGISTRY/REPOSITORY:TAG or osartifact/NAME. `kubectl kairos --help` lists the \
@@ -274,7 +272,7 @@ fn print_dry_run(
     arguments: &UpgradeArguments,
     requested: &Value,
 ) -> anyhow::Result<bool> {
-    let manifest = node_op_upgrade(arguments, requested.clone(), flags.namespace.as_deref());
+    let manifest = node_op_upgrade(arguments, requested.clone(), flags.namespace());
     let is_dry_run = arguments.dry_run.print(&manifest)?;
     if is_dry_run {
         terminal::note(
@@ -311,7 +309,7 @@ async fn find_upgrade(
         "there is no nodeopupgrade/{name} in namespace {}, so --latest has no image to follow. \
          Name an image once, with {}.",
         connection.namespace(),
-        connection.command(&format!("kubectl kairos upgrade {image}"))
+        connection.command(&shell_words(["kubectl", "kairos", "upgrade", image]))
     );
     Ok(None)
 }
@@ -520,10 +518,14 @@ async fn show_preview(
             .flatten()
             .context("failed to get a preview")?;
         terminal::print(&preview::lines(&preview, terminal::wrap()))?;
+        let mut exit_code = ExitCode::SUCCESS;
         if with_preflight {
-            return run_preflight(connection, upgrade, &preview).await;
+            exit_code = run_preflight(connection, upgrade, &preview).await?;
         }
-        Ok(ExitCode::SUCCESS)
+        if preview.blocker_count > 0 {
+            exit_code = ExitCode::FAILURE;
+        }
+        Ok(exit_code)
     };
     connection
         .with_temporary::<NodeOpUpgrade>(manifest, work)

@@ -1,18 +1,18 @@
-//! Writes to a terminal, a pipe or a file: results to stdout, diagnostics to stderr.
+//! Writes to a terminal, a pipe or a file: results to stdout, diagnostics to stderr. All output
+//! passes through here, so that no escape code but a color reaches the terminal.
 
-use std::borrow::Cow;
 use std::io::{self, Write as _};
 
-use console::{Term, colors_enabled, colors_enabled_stderr, strip_ansi_codes};
+use console::{Term, colors_enabled, colors_enabled_stderr};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
-use crate::output::text::Wrap;
+use crate::output::text::{Wrap, for_terminal};
 
 /// Writes lines to stdout.
 pub(crate) fn print(lines: &[String]) -> io::Result<()> {
     let mut output = io::stdout().lock();
     for line in lines {
-        writeln!(output, "{}", strip_colors_unless(line, colors_enabled()))?;
+        writeln!(output, "{}", for_terminal(line, colors_enabled()))?;
     }
     output.flush()
 }
@@ -20,7 +20,7 @@ pub(crate) fn print(lines: &[String]) -> io::Result<()> {
 /// Writes a line to stderr, ignoring errors. `eprintln` would panic before the cleanup if stderr is
 /// closed, as with `2>&1 | head`.
 pub(crate) fn note(line: &str) {
-    let line = strip_colors_unless(line, colors_enabled_stderr());
+    let line = for_terminal(line, colors_enabled_stderr());
     writeln!(io::stderr().lock(), "{line}").ok();
 }
 
@@ -68,15 +68,6 @@ impl LiveView {
     /// Replaces the lines on the screen.
     pub(crate) fn draw(&self, lines: &[String]) {
         let text = lines.join("\n");
-        self.0
-            .set_message(strip_colors_unless(&text, colors_enabled()).into_owned());
-    }
-}
-
-fn strip_colors_unless(line: &str, has_colors: bool) -> Cow<'_, str> {
-    if has_colors {
-        Cow::Borrowed(line)
-    } else {
-        strip_ansi_codes(line)
+        self.0.set_message(for_terminal(&text, colors_enabled()));
     }
 }

@@ -39,6 +39,45 @@ pub(crate) fn one_line(message: &str) -> String {
     strip_ansi_codes(message).replace(char::is_control, " ")
 }
 
+/// Returns text that can only print characters, in color if `has_colors`. Logs and messages quote
+/// what tenants write, and other escape codes could set the clipboard or overwrite earlier lines.
+pub(crate) fn for_terminal(text: &str, has_colors: bool) -> String {
+    let is_color = |code: &&str| {
+        code.strip_prefix('[')
+            .and_then(|code| code.strip_suffix('m'))
+            .is_some_and(|numbers| numbers.bytes().all(|byte| matches!(byte, b'0'..=b';')))
+    };
+    let is_unsafe = |letter: char| {
+        // These reverse the order in which the following characters are shown.
+        let is_bidi = matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        is_bidi || letter.is_control() && !matches!(letter, '\n' | '\t')
+    };
+    let mut safe = String::with_capacity(text.len());
+    let mut is_colored = false;
+    for (part, is_code) in AnsiCodeIterator::new(text) {
+        if !is_code {
+            safe.push_str(&part.replace(is_unsafe, " "));
+        } else if has_colors {
+            // A part may have several codes.
+            for code in part.split('\u{1b}').filter(is_color) {
+                safe.extend(["\u{1b}", code]);
+                is_colored = !safe.ends_with(RESET);
+            }
+        }
+    }
+    if is_colored {
+        safe.push_str(RESET);
+    }
+    safe
+}
+
+/// Returns words as a shell command, each quoted if necessary.
+pub(crate) fn shell_words<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
+    // Joining fails only for a NUL.
+    let quoter = shlex::Quoter::new().allow_nul(true);
+    quoter.join(words).unwrap_or_default()
+}
+
 /// Text between two columns of a table.
 const GAP: &str = "   ";
 /// The code that ends a color.
@@ -209,7 +248,33 @@ pub(crate) fn without_label<'a>(text: &'a str, label: &str) -> &'a str {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+    use crate::testing::seeded;
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn only_colors_pass_to_terminal(
+            text in "(\x1b\\[|\x1b\\]|[0-9;mJc\x07\x1b\r\u{9b}é]){0,20}",
+        ) {
+            prop_assert!(!for_terminal(&text, false).contains(char::is_control));
+            let colored = for_terminal(&text, true);
+            for code in colored.split('\x1b').skip(1) {
+                let end = code.trim_start_matches(|letter: char| "[0123456789;".contains(letter));
+                prop_assert!(code.starts_with('[') && end.starts_with('m'), "{colored:?}");
+            }
+            prop_assert!(!colored.replace('\x1b', "").contains(char::is_control));
+        }
+    }
+
+    #[test]
+    fn open_color_ends_with_its_text() {
+        let text = "\x1b[1m\x1b[31ma\tb";
+        assert_eq!(for_terminal(text, true), format!("{text}{RESET}"));
+    }
 
     #[test]
     fn colored_cells_stay_aligned() {

@@ -8,6 +8,7 @@ use api_types::nodeop::NodeFallback;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use serde_json::{Value, json};
 
 use crate::output::text::{Severity, Wrap, one_line, wrapped_table};
 use crate::render::summary::abbreviate_names;
@@ -87,6 +88,18 @@ pub(crate) fn versions(nodes: &[Node], wrap: Option<Wrap>) -> Vec<String> {
     )
 }
 
+/// Returns what [`versions`] shows of a node, for scripts.
+pub(crate) fn node_as_json(node: &Node) -> Value {
+    json!({
+        "name": node.name_any(),
+        "kairos": kairos_version(node),
+        "kubernetes": node.kubelet_version(),
+        "otherBootState": other_boot_state(node),
+        "ready": node.is_ready(),
+        "cordoned": node.is_cordoned(),
+    })
+}
+
 /// Returns a warning for each node whose next reboot may start an unverified image.
 pub(crate) fn next_boots(nodes: &[Node]) -> Vec<String> {
     nodes
@@ -108,12 +121,14 @@ pub(crate) fn fallbacks(nodes: &[Node]) -> Vec<String> {
         .iter()
         .filter_map(|node| {
             let name = node.name_any();
-            let fallback = NodeFallback::from_node(node)?.describe(&name);
-            let uncordon = if node.is_cordoned() {
+            let fallback = NodeFallback::from_node(node)?;
+            // Without a time, the node may have yet to boot the image.
+            let uncordon = if node.is_cordoned() && fallback.time.is_some() {
                 " Uncordoning the node cancels the fallback too."
             } else {
                 ""
             };
+            let fallback = fallback.describe(&name);
             Some(Severity::Warning.paint(&format!("{name}: {fallback}{uncordon}")))
         })
         .collect()
@@ -124,7 +139,6 @@ mod tests {
     use api_types::names::{
         ANNOTATION_NEXT_BOOT, ANNOTATION_PENDING_VERIFICATION, LABEL_NODEOPUPGRADE,
     };
-    use serde_json::json;
 
     use super::*;
     use crate::state::operation::Kind;

@@ -170,7 +170,7 @@ impl Row<'_> {
         };
         match status.phase {
             NodePhase::Failed => Progress::Failed,
-            NodePhase::Running => Progress::Active,
+            NodePhase::Running | NodePhase::Unknown => Progress::Active,
             NodePhase::Preflight if !is_queued(status) => Progress::Preflight,
             NodePhase::Preflight | NodePhase::Pending => Progress::Queued,
             NodePhase::Completed if status.warnings.is_empty() => Progress::Done,
@@ -321,7 +321,9 @@ fn header(
         )
     });
     // The message of a failure is omitted too, because the rows and the advice explain it.
-    if !is_routine && operation.status.phase != Some(UpgradePhase::Failed) {
+    let is_shown = !is_routine && operation.status.phase != Some(UpgradePhase::Failed);
+    // A deletion updates only the message, which says what it waits for.
+    if is_shown || operation.metadata.deletion_timestamp.is_some() {
         lines.extend(viewport.paragraph(operation.message()));
     }
     lines
@@ -525,6 +527,22 @@ mod tests {
                 &json!({}),
             ),
         )
+    }
+
+    #[test]
+    fn deletion_says_what_it_waits_for() {
+        let waits = "The deletion waits on worker-0 for its reboot.";
+        for phase in ["Running", "Failed"] {
+            let (mut operation, inventory) = cluster(phase, &[("Rebooting", "")], 2);
+            operation.metadata.deletion_timestamp = Some(Time(at(5)));
+            operation.status.message = Some(waits.to_owned());
+            let lines = render_operation(&operation, &inventory, Viewport::Pipe, at(9));
+            let text = plain(&lines);
+            assert!(
+                text.contains(": Deleting") && text.contains(waits),
+                "{text}"
+            );
+        }
     }
 
     #[test]

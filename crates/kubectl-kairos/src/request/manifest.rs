@@ -11,12 +11,6 @@ pub(crate) fn manifest<K: Resource<DynamicType = ()>>(mut fields: Value) -> Valu
     fields
 }
 
-/// Returns the `drainOptions` with which a NodeOp drains like an upgrade. With its own defaults,
-/// Pods with an emptyDir could not leave the node.
-pub(crate) fn upgrade_drain_options() -> Value {
-    json!({"enabled": true, "deleteEmptyDirData": true})
-}
-
 /// Removes the null fields of an object, at any depth.
 pub(crate) fn remove_nulls(value: &mut Value) {
     if let Value::Object(fields) = value {

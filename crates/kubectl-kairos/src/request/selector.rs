@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Context as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Expression, Selector, SelectorExt as _};
+use operator_runtime::names::is_object_name;
 use serde_json::Value;
 
 /// Parses a selector such as `role=worker,site in (a,b),!old`. An empty string, for example from an
@@ -77,30 +78,26 @@ pub(crate) fn describe(stored: &Value) -> String {
 }
 
 fn expression(part: &str) -> Option<Expression> {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./".contains(letter);
-    let word = |text: &str| text.chars().all(is_plain).then(|| text.to_owned());
-    let key = |text: &str| word(text).filter(|text| !text.is_empty());
     if let Some((start, set)) = part.split_once('(') {
-        let (name, operator) = start.trim_end().rsplit_once(' ')?;
-        let name = key(name.trim_end())?;
+        let (name, operator) = start.trim_end().rsplit_once(char::is_whitespace)?;
         // With an empty value, as from an unset variable, `notin` would match every node.
         let values = set
             .strip_suffix(')')?
             .split(',')
-            .map(|value| key(value.trim()))
+            .map(|text| value(text).filter(|value| !value.is_empty()))
             .collect::<Option<_>>()?;
         return match operator {
-            "in" => Some(Expression::In(name, values)),
-            "notin" => Some(Expression::NotIn(name, values)),
+            "in" => Some(Expression::In(key(name)?, values)),
+            "notin" => Some(Expression::NotIn(key(name)?, values)),
             _ => None,
         };
     }
-    if let Some((name, value)) = part.split_once("!=") {
-        return Some(Expression::NotEqual(key(name)?, word(value)?));
+    if let Some((name, text)) = part.split_once("!=") {
+        return Some(Expression::NotEqual(key(name)?, value(text)?));
     }
-    if let Some((name, value)) = part.split_once('=') {
+    if let Some((name, text)) = part.split_once("==").or_else(|| part.split_once('=')) {
         // Use `In` instead of `Equal`, because a selector keeps only the last `Equal` for a label.
-        return Some(Expression::In(key(name)?, [word(value)?].into()));
+        return Some(Expression::In(key(name)?, [value(text)?].into()));
     }
     match part.strip_prefix('!') {
         Some(name) => key(name).map(Expression::DoesNotExist),
@@ -108,11 +105,58 @@ fn expression(part: &str) -> Option<Expression> {
     }
 }
 
+fn key(text: &str) -> Option<String> {
+    let text = text.trim();
+    let name = match text.split_once('/') {
+        Some((prefix, name)) => is_object_name(prefix).then_some(name)?,
+        None => text,
+    };
+    (!name.is_empty() && is_label_value(name)).then(|| text.to_owned())
+}
+
+fn value(text: &str) -> Option<String> {
+    let text = text.trim();
+    is_label_value(text).then(|| text.to_owned())
+}
+
+/// <https://kubernetes.io/docs/concepts/overview/working-with-objects/labels/>
+fn is_label_value(text: &str) -> bool {
+    const SIGNS: [char; 3] = ['-', '_', '.'];
+    text.len() <= 63
+        && text.trim_matches(SIGNS) == text
+        && text
+            .chars()
+            .all(|letter| letter.is_ascii_alphanumeric() || SIGNS.contains(&letter))
+}
+
 #[cfg(test)]
 mod tests {
     use api_types::nodeop::no_node;
+    use proptest::prelude::*;
 
     use super::*;
+    use crate::testing::seeded;
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn description_selects_same_nodes(
+            text in "( ?(!?[ab]|[ab] ?(=|==|!=) ?[xy]?|[ab] (not)?in ?\\([xy](, ?[xy])?\\)),){1,3}",
+            labels in proptest::collection::btree_map("[ab]", "[xy]?", 0..3),
+        ) {
+            let stored = serde_json::json!(parse(text.trim_end_matches(',')).unwrap());
+            let again = serde_json::json!(parse(&describe(&stored)).unwrap());
+            prop_assert_eq!(matches(&again, &labels), matches(&stored, &labels));
+        }
+
+        #[test]
+        fn accepted_text_never_selects_all(text in "([a=!(), é/]|in|notin){0,8}") {
+            if let Ok(selector) = parse(&text) {
+                prop_assert!(!Selector::try_from(selector).unwrap().selects_all());
+            }
+        }
+    }
 
     #[test]
     fn no_node_selector_matches_nothing() {
@@ -157,6 +201,21 @@ mod tests {
     }
 
     #[test]
+    fn operators_may_be_spelled_as_in_kubectl() {
+        for (text, described) in [
+            ("site==a", "site=a"),
+            ("site = a", "site=a"),
+            ("site\t== a\r\n", "site=a"),
+            ("site != a", "site!=a"),
+            ("! old", "!old"),
+            ("site\tin(a,b)", "site in (a,b)"),
+        ] {
+            let stored = serde_json::json!(parse(text).unwrap());
+            assert_eq!(describe(&stored), described);
+        }
+    }
+
+    #[test]
     fn invalid_selector_lists_supported_forms() {
         for text in [
             "a b",
@@ -166,7 +225,11 @@ mod tests {
             "a notin ()",
             "a of (b)",
             "in (b)",
-            "a==b",
+            "a===b",
+            "a>1",
+            "a=b/c",
+            "a=-b",
+            "a/b/c",
             "",
             ",",
             "a=b,",

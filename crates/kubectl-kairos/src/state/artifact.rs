@@ -119,6 +119,7 @@ impl Artifact {
             Some(ArtifactPhase::Exporting) => (Severity::Active, "Exporting"),
             Some(ArtifactPhase::Ready) => (Severity::Success, "Ready"),
             Some(ArtifactPhase::Error) => (Severity::Error, "Error"),
+            Some(ArtifactPhase::Unknown) => (Severity::Warning, "Unknown"),
         };
         severity.paint(word)
     }

@@ -163,7 +163,7 @@ impl Operation {
             counts.total += 1;
             match node.phase {
                 NodePhase::Pending | NodePhase::Preflight => counts.pending += 1,
-                NodePhase::Running => counts.running += 1,
+                NodePhase::Running | NodePhase::Unknown => counts.running += 1,
                 NodePhase::Completed => counts.completed += 1,
                 NodePhase::Failed => counts.failed += 1,
             }
@@ -312,6 +312,7 @@ impl Operation {
     /// Returns the phase in a word or two.
     pub(crate) fn phase_label(&self) -> String {
         let (severity, word) = match self.phase() {
+            _ if self.metadata.deletion_timestamp.is_some() => (Severity::Warning, "Deleting"),
             None => (Severity::Warning, "New"),
             Some(UpgradePhase::Failed) => (Severity::Error, "Failed"),
             Some(UpgradePhase::Completed) => (Severity::Success, "Completed"),
@@ -320,6 +321,7 @@ impl Operation {
             Some(UpgradePhase::Initializing) => (Severity::Active, "Initializing"),
             Some(UpgradePhase::Pending) => (Severity::Active, "Pending"),
             Some(UpgradePhase::Running) => (Severity::Active, "Running"),
+            Some(UpgradePhase::Unknown) => (Severity::Warning, "Unknown"),
         };
         severity.paint(word)
     }
@@ -334,13 +336,14 @@ impl fmt::Display for Operation {
 /// Returns the state of a node in one word: its result, or else its step. A node whose command has
 /// failed and will be retried shows Retrying instead of Running.
 pub(crate) fn node_state(node: &NodeStatus) -> (Severity, &'static str) {
-    let is_blocked = node.reason.is_some_and(NodeReason::needs_attention);
+    let is_blocked = node.needs_attention();
     match (node.phase, node.step) {
         (NodePhase::Failed, _) => (Severity::Error, "Failed"),
         (NodePhase::Completed, _) if node.reason == Some(NodeReason::Skipped) => {
             (Severity::Success, "Skipped")
         }
         (NodePhase::Completed, _) => (Severity::Success, "Completed"),
+        (NodePhase::Unknown, _) => (Severity::Warning, "Unknown"),
         _ if node.reason == Some(NodeReason::Retrying) => (Severity::Warning, "Retrying"),
         (_, Some(step)) if is_blocked => (Severity::Warning, step.name()),
         (_, Some(step)) if is_queued(node) => (Severity::Inactive, step.name()),

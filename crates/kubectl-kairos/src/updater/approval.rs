@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use anyhow::Context as _;
 
 use crate::client::registry::{Refusal, Registry};
-use crate::request::tags::{Version, parse_version};
+use crate::request::tags::{PUBLISHER, Version, parse_version};
 
 const REPOSITORY: &str = "kairos-init";
 /// Maximum number of versions whose digest is compared with that of `latest`.
@@ -31,11 +31,11 @@ pub(crate) async fn approved_version(registry: &Registry) -> anyhow::Result<Opti
     .context(failed)
 }
 
-/// Returns the warning for a mirror that does not show the approved version.
+/// Returns the cause and the remedy if a mirror does not show the approved version.
 pub(crate) fn unknown_approval(registry: &Registry) -> String {
     format!(
-        "warning: {}:latest is missing or does not match the releases, so a release may be one \
-         that Kairos has not approved. Mirror that tag and the versions of its repository too.",
+        "{}:latest is missing or outdated, so a release may be one that Kairos has not approved. \
+         Mirror {PUBLISHER}/{REPOSITORY}:latest, and the tag of its version, with each release.",
         registry.image(REPOSITORY)
     )
 }

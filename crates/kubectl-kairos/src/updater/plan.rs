@@ -23,6 +23,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::conditions;
 
 use super::record::{UpdateRecord, short_name};
+use super::versions::{self, Reading};
 use crate::output::text::duration;
 use crate::state::operation::Operation;
 
@@ -44,8 +45,12 @@ pub(super) enum Stage {
     InProgress,
     /// The upgrade has failed, but only on nodes that are unchanged.
     FailedUnchanged,
-    /// The upgrade has failed on changed nodes, and all of those were rolled back.
+    /// The upgrade has failed on changed nodes, and all of those were rolled back. Completed nodes
+    /// may still be following them.
     RolledBack,
+    /// The upgrade has stopped, because the cluster has not recovered from its reboots. A retry
+    /// would accept that, and take the image to further nodes.
+    Degraded,
 }
 
 impl Stage {
@@ -55,6 +60,7 @@ impl Stage {
         upgrade: &Operation,
         command: impl Fn(&str) -> String,
     ) -> anyhow::Result<Self> {
+        UpdateRecord::stored(upgrade)?;
         let status = &upgrade.status;
         ensure!(
             upgrade.phase().is_some()
@@ -67,6 +73,13 @@ impl Stage {
         let stage = match upgrade.phase() {
             Some(UpgradePhase::Completed) => Some(Self::Completed),
             Some(UpgradePhase::Failed) => Self::after_failure(upgrade),
+            Some(UpgradePhase::Unknown) => bail!(
+                "{upgrade} has a phase that this plugin does not know. Nothing was changed. Update \
+                 the plugin."
+            ),
+            _ if has_recovered_failed_nodes(upgrade) && !has_next_image(upgrade) => {
+                Some(Self::RolledBack)
+            }
             _ if is_in_progress(upgrade) => Some(Self::InProgress),
             _ => Some(Self::Waiting),
         };
@@ -119,13 +132,23 @@ impl Stage {
                 .recovery
                 .iter()
                 .flat_map(|recovery| recovery.nodes.values())
-                .any(|node| node.phase == NodePhase::Failed);
-        let has_known_cause = !failed.is_empty() || reason == Some(Reason::BeforeFirstNodeFailed);
+                .any(|node| node.phase == NodePhase::Failed)
+            // The rollback of a completed node has left it down or unverified.
+            || status.rollback.iter().flat_map(|rollback| &rollback.nodes).any(|(name, node)| {
+                node.has_failed_after_command() && !status.is_rolled_back(name)
+            });
+        let is_degraded = reason == Some(Reason::ClusterDegraded);
+        let has_known_cause =
+            !failed.is_empty() || is_degraded || reason == Some(Reason::BeforeFirstNodeFailed);
         if needs_administrator || !has_known_cause {
             return None;
         }
         if failed.iter().all(|state| *state == FailedState::Unchanged) {
-            return Some(Self::FailedUnchanged);
+            return Some(if is_degraded {
+                Self::Degraded
+            } else {
+                Self::FailedUnchanged
+            });
         }
         let is_rolled_back = failed
             .iter()
@@ -144,7 +167,24 @@ impl Stage {
 /// Returns `true` if the upgrade is unfinished, and a node is past its preflight. Preflights do not
 /// count, because they also run while the upgrade waits for a maintenance window.
 fn is_in_progress(upgrade: &Operation) -> bool {
-    upgrade.status.has_started_node() && !upgrade.is_finished()
+    upgrade.status.has_started_node()
+        && !upgrade.is_finished()
+        && !has_recovered_failed_nodes(upgrade)
+}
+
+/// Returns `true` if only completed nodes are left to roll back. They may wait for a window or a
+/// health check, and the controller takes them before any new image, so one may be set meanwhile.
+fn has_recovered_failed_nodes(upgrade: &Operation) -> bool {
+    upgrade.is_rolling_back() && Stage::after_failure(upgrade) == Some(Stage::RolledBack)
+}
+
+/// Returns `true` if `spec.image` is no longer the image of the attempt that the status describes.
+fn has_next_image(upgrade: &Operation) -> bool {
+    upgrade
+        .status
+        .accepted
+        .as_ref()
+        .is_some_and(|accepted| accepted.spec["image"] != upgrade.image())
 }
 
 /// Returns `true` if the upgrade was edited, has failed again or is in progress, so that a plan for
@@ -163,6 +203,10 @@ pub(super) fn has_changed(read: &Operation, current: &Operation) -> bool {
         has_failed.then(|| upgrade.status.completion_time.clone())
     };
     edits(current) != edits(read) || failure(current) != failure(read) || is_in_progress(current)
+}
+
+pub(super) fn has_digest(image: &str) -> bool {
+    ImageReference::new(image).digest().is_some()
 }
 
 /// Returns the digest that the upgrade installs, if that is decided.
@@ -185,7 +229,11 @@ pub(super) fn current_digest(upgrade: &Operation) -> Option<&str> {
 pub(super) fn preceding_attempt(upgrade: &Operation) -> Option<&HistoryEntry> {
     let has_image = |node: &NodeStatus| match node.phase {
         NodePhase::Completed => node.reason != Some(NodeReason::Skipped) || node.is_up_to_date(),
-        NodePhase::Pending | NodePhase::Preflight | NodePhase::Running | NodePhase::Failed => false,
+        NodePhase::Pending
+        | NodePhase::Preflight
+        | NodePhase::Running
+        | NodePhase::Failed
+        | NodePhase::Unknown => false,
     };
     let status = &upgrade.status;
     if status.node_statuses.values().any(has_image) {
@@ -291,6 +339,10 @@ pub(super) struct Lookup {
     pub offer: Offer,
     /// The highest release that was passed over, because it has the digest of an earlier image.
     pub retagged: Option<String>,
+    /// Why the highest release without a valid signature was passed over.
+    pub unverified: Option<String>,
+    /// Whether signatures are verified, so that no node may be made to resolve a tag.
+    pub needs_digest: bool,
 }
 
 impl From<Offer> for Lookup {
@@ -298,6 +350,8 @@ impl From<Offer> for Lookup {
         Self {
             offer,
             retagged: None,
+            unverified: None,
+            needs_digest: false,
         }
     }
 }
@@ -339,7 +393,9 @@ pub(super) fn decide(
     let failures = match stage {
         Stage::Completed => 0,
         Stage::Waiting | Stage::InProgress => before.failures,
-        Stage::FailedUnchanged | Stage::RolledBack => before.failures.saturating_add(1),
+        Stage::FailedUnchanged | Stage::RolledBack | Stage::Degraded => {
+            before.failures.saturating_add(1)
+        }
     };
     let mut errors = Vec::new();
     let mut reasons = Vec::new();
@@ -388,12 +444,27 @@ pub(super) fn decide(
         (Offer::Newer(next), None) => set(next),
         (Offer::Nothing(why), None) => {
             reasons.push(why);
+            let is_repeated =
+                stage == Stage::FailedUnchanged || stage == Stage::Waiting && before.paused;
             match stage {
+                _ if is_repeated && lookup.needs_digest && !has_digest(image) => {
+                    errors.push(explain_bare_tag(upgrade));
+                    Action::Keep
+                }
                 Stage::FailedUnchanged => Action::Retry,
                 // The image is offered again.
                 Stage::Waiting if before.paused => set(image.to_owned()),
                 Stage::RolledBack => {
                     errors.push(explain_rollback(upgrade));
+                    Action::Keep
+                }
+                Stage::Degraded => {
+                    errors.push(format!(
+                        "{image} has stopped, and is not retried automatically. {}\n\
+                         The next release is still taken automatically. Until then, each run \
+                         fails.",
+                        upgrade.message()
+                    ));
                     Action::Keep
                 }
                 Stage::Completed | Stage::Waiting | Stage::InProgress => Action::Keep,
@@ -407,6 +478,7 @@ pub(super) fn decide(
         ));
     }
     errors.extend(lookup.retagged.as_deref().map(explain_retagged));
+    errors.extend(lookup.unverified);
     let next_image = match &action {
         Action::Set(next) | Action::Resume(next) => next,
         Action::Keep | Action::Retry | Action::Pause => image,
@@ -415,6 +487,8 @@ pub(super) fn decide(
         image: next_image.to_owned(),
         failures,
         paused: action == Action::Pause,
+        keeps_kubernetes_minor: before.keeps_kubernetes_minor
+            || next_image != image && !may_await_new_minor(image, stage),
         rejected: rejected(upgrade, before.rejected, next_image),
     };
     Plan {
@@ -423,6 +497,14 @@ pub(super) fn decide(
         record,
         errors,
     }
+}
+
+/// Returns `true` if the upgrade has yet to install an image whose tag names its Kubernetes
+/// version. An administrator may have chosen a new minor version, and later releases keep that.
+fn may_await_new_minor(image: &str, stage: Stage) -> bool {
+    let tag = ImageReference::new(image).tag().unwrap_or_default();
+    stage != Stage::Completed
+        && matches!(versions::read(tag), Reading::Version(tag) if tag.release.minor().is_some())
 }
 
 /// Returns why the cluster misses the upgrade's image. The status has the cause and the next step.
@@ -454,6 +536,13 @@ fn explain_rollback(upgrade: &Operation) -> String {
          return all nodes to {}.",
         upgrade.message(),
         previous.as_deref().unwrap_or("the previous image")
+    )
+}
+
+fn explain_bare_tag(upgrade: &Operation) -> String {
+    format!(
+        "{upgrade} is not retried, because its tag may have moved to an unsigned image. Append the \
+         digest to spec.image, or wait for the next release."
     )
 }
 

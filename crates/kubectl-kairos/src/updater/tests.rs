@@ -12,6 +12,8 @@ use super::*;
 use crate::request::tags::tests::node;
 use crate::testing::{self, at, operation};
 
+mod signatures;
+
 const MIRROR: &str = "mirror.example.com:5000/quay/kairos/hadron";
 const DIGEST: &str = "sha256:new";
 const DAY: i64 = 86_400;
@@ -71,6 +73,10 @@ struct World {
     broken: Option<&'static str>,
     /// The image of `osartifact/NAME`, if the command names one.
     build: Option<&'static str>,
+    /// The value of `--signed-by`.
+    signed_by: Option<String>,
+    /// Further responses of the registry, by the end of their path.
+    files: BTreeMap<String, String>,
     nodes: Vec<Node>,
     /// The time of the run, in seconds after the end of a finished upgrade.
     seconds: i64,
@@ -131,6 +137,9 @@ impl World {
 
     fn respond(&self, request: &str) -> (String, String) {
         let path = request.split([' ', '?']).nth(1).unwrap();
+        if let Some((_, body)) = self.files.iter().find(|(end, _)| path.ends_with(*end)) {
+            return ("200 OK".to_owned(), body.clone());
+        }
         let is_init = path.contains("kairos-init");
         let tags: BTreeMap<&str, String> = if is_init { &self.init_tags } else { &self.tags }
             .iter()
@@ -167,6 +176,7 @@ impl World {
             latest: true,
             registry: Some(format!("http://{address}/kairos")),
             ca_file: None,
+            signed_by: self.signed_by.clone(),
         };
         let connection = testing::connection_to(PERMISSIONS, respond).await;
         let selector = json!({"matchExpressions": [{"key": "other", "operator": "DoesNotExist"}]});
@@ -214,7 +224,8 @@ impl World {
 }
 
 async fn outcome(upgrade: &Operation, nodes: &[Node], releases: &str) -> String {
-    World::kairos(nodes, releases).outcome(upgrade).await
+    let world = World::kairos(nodes, releases).approving("4.7.0");
+    world.outcome(upgrade).await
 }
 
 #[track_caller]
@@ -229,6 +240,8 @@ fn check(outcome: &str, verb: &str, part: &str) {
 #[tokio::test]
 async fn picks_newest_untried_release_of_series() {
     let failed = format!("quay.io/kairos/hadron:{}@sha256:bad", tag("4.8.0/1.36.5"));
+    // With another name, every release counts as approved.
+    let image = |versions| image(versions).replace("hadron", "own");
     let upgrade = completed(&image("4.7.0/1.36.5"), &[&failed]);
     let nodes = [hadron("a", "4.3.0/1.35.8"), Node::default()];
     for (releases, expected) in [
@@ -293,6 +306,7 @@ async fn end_of_kairos_3_images_fails() {
     let last = "24.04-standard-amd64-generic-v3.7.2-k3s-v1.33.7-k3s3";
     let mut world = World::new(last);
     world.nodes = vec![node("a", ["ubuntu", "24.04"], "v3.4.2", "v1.33.1-k3s1")];
+    world.signed_by = Some("none".to_owned());
     for (current, verb, part) in [
         (
             "24.04-standard-amd64-generic-v3.4.2-k3sv1.33.1-k3s1",
@@ -590,6 +604,45 @@ mod own_images {
         }
     }
 
+    #[tokio::test]
+    async fn only_administrator_changes_minor_version() {
+        let unchanged = "nodeStatuses: {a: {phase: Failed, state: Unchanged}}";
+        for (phase, status, tag, tags, expected) in [
+            ("Completed", "{}", "1.4.2", "1.4.3", true),
+            ("Completed", "{}", "stable", "stable", true),
+            (
+                "Completed",
+                "{}",
+                "1.4.2-k3s-1.37.0",
+                "1.4.3-k3s-1.37.0",
+                true,
+            ),
+            ("Pending", "{}", "1.4.2", "1.4.3", true),
+            // The administrator's image waits for its window, or is retried.
+            (
+                "Pending",
+                "{}",
+                "1.4.2-k3s-1.37.0",
+                "1.4.3-k3s-1.37.0",
+                false,
+            ),
+            ("Failed", unchanged, "1.4.2", "1.4.2", false),
+        ] {
+            let keeps = |upgrade: &Operation| {
+                api_types::nodeopupgrade::keeps_kubernetes_minor(&upgrade.metadata, upgrade.image())
+            };
+            let mut upgrade = upgrade(phase, &format!("os:{tag}"), status);
+            let world = World::new(tags).after(DAY);
+            // The second run must not lose what the first one has recorded.
+            for _ in 0..2 {
+                world.apply(&mut upgrade).await;
+                assert_eq!(keeps(&upgrade), expected, "{phase} {tag}");
+            }
+            upgrade.spec["image"] = json!("os:by-hand");
+            assert!(!keeps(&upgrade));
+        }
+    }
+
     /// No later tag has the pattern of the current one, so a success would hide the end of updates.
     #[tokio::test]
     async fn changed_pattern_fails_instead_of_waiting_forever() {
@@ -649,7 +702,7 @@ mod own_images {
         for (tag, expected) in [
             (
                 "1.4",
-                "The tag 1.4 has no version X.Y.Z. Following its digest.",
+                "The tag 1.4 has no version X.Y.Z. Following its digest.os:1.4 needs no signature.",
             ),
             (
                 "v1.4.2-k3s-v1.34.8-gpu",
@@ -726,13 +779,13 @@ mod known_digests {
     }
 
     #[tokio::test]
-    async fn flood_of_tags_fails() {
+    async fn flood_of_tags_hides_no_release() {
         let mut world = World::new("1.0.1 1.0.2");
         world
             .tags
-            .extend((0..=MAX_ALIASES).map(|patch| format!("1.99.{patch}=sha256:1.0.1")));
+            .extend((0..=100).map(|patch| format!("1.99.{patch}=sha256:1.0.1")));
         let upgrade = upgrade("Completed", "os:1.0.1", HISTORY);
-        check(&world.outcome(&upgrade).await, "fail", "Delete those tags");
+        check(&world.outcome(&upgrade).await, "set", "os:1.0.2");
     }
 }
 
@@ -750,18 +803,32 @@ mod approval {
                 ("4.5.1", "set", "v4.5.1-k3s"),
                 ("4.7.0", "fail", "v4.7.0-k3s-v1.37.2"),
                 // The mirror lacks that release, or its kairos-init is from another numbering.
-                ("4.8.0", "set", "v4.6.0-k3s"),
-                ("0.18.0", "set", "v4.6.0-k3s"),
+                ("4.8.0", "fail", "Mirror the images of v4.8.0"),
+                ("0.18.0", "fail", "Mirror quay.io/kairos/kairos-init:latest"),
             ] {
                 let world = World::kairos(&nodes, releases).approving(approved);
                 check(&world.outcome(&upgrade).await, verb, part);
-                let is_warned = world.notes.lock().unwrap().contains("has not approved");
-                assert_eq!(is_warned, part == "v4.6.0-k3s", "{approved}");
             }
         }
     }
 
-    /// A mirror may lack what shows the approval, but Kairos' own repository may not.
+    #[tokio::test]
+    async fn mirror_without_approval_fails_at_new_release() {
+        let nodes = [hadron("a", "4.5.0/1.36.5")];
+        let upgrade = completed(&image("4.5.0/1.36.5"), &[]);
+        let advice = "Mirror quay.io/kairos/kairos-init:latest";
+        for (init_tags, releases, verb, part) in [
+            ("", "4.5.0/1.36.5 4.6.0/1.36.5", "fail", advice),
+            ("v4.6.0=1", "4.5.0/1.36.5 4.6.0/1.36.5", "fail", advice),
+            ("latest=1", "4.5.0/1.36.5 4.6.0/1.36.5", "fail", advice),
+            ("", "4.5.0/1.36.5", "keep", "no newer"),
+        ] {
+            let mut world = World::kairos(&nodes, releases);
+            world.init_tags = World::new(init_tags).tags;
+            check(&world.outcome(&upgrade).await, verb, part);
+        }
+    }
+
     #[tokio::test]
     async fn official_repository_requires_approved_release() {
         let nodes = [hadron("a", "4.5.0/1.36.5")];
@@ -787,6 +854,7 @@ mod approval {
                 latest: true,
                 registry: None,
                 ca_file: None,
+                signed_by: Some("none".to_owned()),
             };
             let note = |line: &str| assert!(!line.contains("warning"), "{line}");
             let mut source = Source::new(&flags, &upgrade, Stage::Completed, &note).unwrap();
@@ -1003,6 +1071,19 @@ mod failures {
     }
 
     #[tokio::test]
+    async fn degraded_cluster_gets_newer_image_but_no_retry() {
+        let degraded = "conditions: [{type: Failed, status: 'True', reason: ClusterDegraded, \
+            message: m, lastTransitionTime: 2026-01-01T00:00:00Z}]";
+        for status in [degraded.to_owned(), format!("{UNCHANGED}\n{degraded}")] {
+            let stopped = upgrade("Failed", "os:1.0.0", &status);
+            let outcome = World::new("1.0.0").after(7 * DAY).outcome(&stopped).await;
+            check(&outcome, "keep", "error: os:1.0.0 has stopped");
+            let outcome = World::new("1.0.1").outcome(&stopped).await;
+            check(&outcome, "set", "os:1.0.1");
+        }
+    }
+
+    #[tokio::test]
     async fn third_failure_fails_runs_until_success() {
         let mut upgrade = upgrade("Failed", "os:1.0.0", UNCHANGED);
         let world = World::new("1.0.0").after(DAY);
@@ -1021,6 +1102,18 @@ mod failures {
     }
 
     #[tokio::test]
+    async fn unreadable_record_or_phase_sets_no_image() {
+        let world = World::new("1.1.0");
+        let mut completed = upgrade("Completed", "os:1.0.0", "{}");
+        let record = (api_types::names::ANNOTATION_AUTO_UPDATE.into(), "{".into());
+        completed.metadata.annotations = Some([record].into());
+        for upgrade in [completed, upgrade("Later", "os:1.0.0", "{}")] {
+            let outcome = world.outcome(&upgrade).await;
+            assert!(outcome.contains("Nothing was changed"), "{outcome}");
+        }
+    }
+
+    #[tokio::test]
     async fn rolled_back_image_waits_for_newer_one() {
         let failed = upgrade("Failed", "os:1.0.0", ROLLED_BACK);
         let outcome = World::new("1.0.0").after(7 * DAY).outcome(&failed).await;
@@ -1030,6 +1123,40 @@ mod failures {
             "set",
             "os:1.0.1",
         );
+    }
+
+    /// Returns an upgrade whose completed node `c` has this entry in the rollback.
+    fn with_follower(phase: &str, entry: &str) -> Operation {
+        let status = format!(
+            "nodeStatuses: {{a: {{phase: Failed, state: Unverified}}, c: {{phase: Completed}}}}\n\
+             rollback: {{nodes: {{a: {{phase: Completed}}, c: {entry}}}}}\n\
+             accepted: {{spec: '{{\"image\": \"os:1.0.0\"}}'}}"
+        );
+        upgrade(phase, "os:1.0.0", &status)
+    }
+
+    #[tokio::test]
+    async fn followers_do_not_hold_back_fixed_image() {
+        for (phase, entry) in [
+            ("Running", "{phase: Pending}"),
+            ("Failed", "{phase: Completed, reason: Skipped}"),
+            ("Failed", "{phase: Failed, state: Unchanged}"),
+        ] {
+            let outcome = World::new("1.0.1")
+                .outcome(&with_follower(phase, entry))
+                .await;
+            check(&outcome, "set", "os:1.0.1");
+        }
+        let down = with_follower("Failed", "{phase: Failed, state: Down}");
+        assert!(World::new("1.0.1").plan(&down).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn fixed_image_that_waits_is_no_failure() {
+        let mut upgrade = with_follower("Running", "{phase: Pending}");
+        upgrade.spec["image"] = json!("os:1.0.1");
+        let plan = World::new("1.0.1").plan(&upgrade).await.unwrap();
+        assert_eq!((plan.action, plan.errors), (Action::Keep, Vec::new()));
     }
 
     #[tokio::test]

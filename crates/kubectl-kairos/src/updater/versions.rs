@@ -252,7 +252,37 @@ fn replace(text: &str, mut parts: Vec<(Range<usize>, &str)>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+    use crate::testing::seeded;
+
+    proptest! {
+        #![proptest_config(seeded())]
+
+        #[test]
+        fn any_tag_is_read(
+            tag in "([0-9]{1,21}|1\\.34\\.8|[-._v]|-k3s|-k0s\\.|rc|-core-amd64|é){0,12}",
+        ) {
+            if let Reading::Version(found) = read(&tag) {
+                prop_assert_eq!(found.release.kairos.len(), 3);
+            }
+        }
+
+        #[test]
+        fn tags_are_ordered_by_their_numbers(
+            [one, other] in any::<[[u16; 3]; 2]>(),
+            suffix in "(-gpu|-k3s-v1\\.34\\.8)?",
+        ) {
+            let release = |[major, minor, patch]: [u16; 3]| {
+                match read(&format!("v{major}.{minor:02}.{patch}{suffix}")) {
+                    Reading::Version(found) => found.release,
+                    other => panic!("{other:?}"),
+                }
+            };
+            prop_assert_eq!(release(one).cmp(&release(other)), one.cmp(&other));
+        }
+    }
 
     /// The forms come from the Kairos factory workflow and guides, from Spectro Cloud's provider
     /// images, from public home labs, and from docs/images.md.

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::UpgradeArguments;
 use crate::client::connection::Connection;
 use crate::client::{find, upgrades};
+use crate::output::text::shell_words;
 use crate::request::selector;
 use crate::state::gitops;
 use crate::state::object::Scope;
@@ -92,7 +93,7 @@ async fn advice(
         words.push("--dry-run=client");
     }
     words.extend(arguments.latest.registry_args());
-    let command = connection.command(&shlex::try_join(words)?);
+    let command = connection.command(&shell_words(words));
     let caveat = match arguments.rollout.selector {
         Some(_) if !arguments.preview => " It then keeps that selector for later images.",
         _ => "",

@@ -1,0 +1,145 @@
+//! Reads the Sigstore bundles that cosign attaches to an image. Anyone who can push can attach
+//! anything, so each step has a limit, and one bad attachment does not hide the others.
+//!
+//! <https://github.com/opencontainers/distribution-spec/blob/v1.1.0/spec.md#listing-referrers>
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use oci_spec::distribution::Reference;
+use serde::Deserialize;
+use tokio::time::timeout;
+
+use super::{Registry, is_plain, unless_missing};
+
+/// What `cosign sign` states. Any other predicate is a statement about the image, such as the
+/// result of a scan.
+pub(crate) const SIGNATURE_PREDICATE: &str = "https://sigstore.dev/cosign/sign/v1";
+const PREDICATE_ANNOTATION: &str = "dev.sigstore.bundle.predicateType";
+const BUNDLE_TYPE: &str = "application/vnd.dev.sigstore.bundle";
+
+/// The limits for the attachments of one image. A signature of Kairos has 11 kB.
+const MAX_ATTACHMENTS: usize = 50;
+const MAX_ATTACHMENT_BYTES: usize = 256 << 10;
+const MAX_INDEX_BYTES: usize = 1 << 20;
+const MAX_TIME: Duration = Duration::from_secs(30);
+
+/// An index or a manifest.
+#[derive(Deserialize)]
+struct Manifest {
+    manifests: Option<Vec<Descriptor>>,
+    layers: Option<Vec<Descriptor>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Descriptor {
+    digest: String,
+    media_type: Option<String>,
+    annotations: Option<BTreeMap<String, String>>,
+}
+
+impl Descriptor {
+    fn path(&self, directory: &str) -> anyhow::Result<String> {
+        ensure!(
+            is_plain(&self.digest),
+            "an attachment has an invalid digest"
+        );
+        Ok(format!("{directory}/{}", self.digest))
+    }
+
+    fn is_attestation(&self) -> bool {
+        self.annotations
+            .as_ref()
+            .and_then(|all| all.get(PREDICATE_ANNOTATION))
+            .is_some_and(|predicate| predicate != SIGNATURE_PREDICATE)
+    }
+}
+
+/// Returns the tag under which a registry without the referrers API lists the attachments.
+pub(crate) fn referrers_tag(digest: &str) -> String {
+    digest.replace(':', "-")
+}
+
+impl Registry {
+    /// Returns the bundles of an image. Fails only if there is none, and something was unreadable.
+    pub(crate) async fn bundles(
+        &self,
+        repository: &str,
+        digest: &str,
+    ) -> anyhow::Result<Vec<Vec<u8>>> {
+        let repository: Reference = self.image(repository).parse()?;
+        let mut bundles = Vec::new();
+        let mut errors = Vec::new();
+        let read = async {
+            let mut attachments = Vec::new();
+            // A mirror that supports the API may still have got the signatures under the tag.
+            for path in [
+                format!("manifests/{}", referrers_tag(digest)),
+                format!("referrers/{digest}"),
+            ] {
+                match unless_missing(self.manifest(&repository, &path, MAX_INDEX_BYTES).await) {
+                    Ok(Some(index)) => attachments.extend(index.manifests.unwrap_or_default()),
+                    Ok(None) => {}
+                    Err(error) => errors.push(error),
+                }
+            }
+            let mut known = BTreeSet::new();
+            attachments.retain(|entry: &Descriptor| known.insert(entry.digest.clone()));
+            // Daily scan reports must not crowd the signature out.
+            attachments.sort_by_key(Descriptor::is_attestation);
+            for attachment in attachments.iter().take(MAX_ATTACHMENTS) {
+                match self.bundle(&repository, attachment).await {
+                    Ok(bundle) => bundles.extend(bundle),
+                    Err(error) => errors.push(error),
+                }
+            }
+        };
+        let finished = timeout(MAX_TIME, Box::pin(read)).await;
+        if finished.is_err() {
+            errors.push(anyhow!("that takes more than {} s", MAX_TIME.as_secs()));
+        }
+        match errors.into_iter().next() {
+            Some(error) if bundles.is_empty() => {
+                Err(error.context("failed to read its signatures"))
+            }
+            _ => Ok(bundles),
+        }
+    }
+
+    /// Returns `None` for another kind of attachment. The type in the index is not used, because
+    /// some registries and tools get it wrong.
+    async fn bundle(
+        &self,
+        repository: &Reference,
+        attachment: &Descriptor,
+    ) -> anyhow::Result<Option<Vec<u8>>> {
+        let path = attachment.path("manifests")?;
+        let manifest = self
+            .manifest(repository, &path, MAX_ATTACHMENT_BYTES)
+            .await?;
+        let layer = manifest.layers.into_iter().flatten().find(|layer| {
+            let media_type = layer.media_type.as_deref();
+            media_type.is_some_and(|name| name.starts_with(BUNDLE_TYPE))
+        });
+        let Some(layer) = layer else {
+            return Ok(None);
+        };
+        let path = layer.path("blobs")?;
+        Ok(Some(
+            self.get(repository, &path, MAX_ATTACHMENT_BYTES).await?,
+        ))
+    }
+
+    async fn manifest(
+        &self,
+        repository: &Reference,
+        path: &str,
+        max_bytes: usize,
+    ) -> anyhow::Result<Manifest> {
+        serde_json::from_slice(&self.get(repository, path, max_bytes).await?)
+            .ok()
+            .with_context(|| format!("{path} is not a manifest"))
+    }
+}

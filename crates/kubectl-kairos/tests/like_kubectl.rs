@@ -1,0 +1,304 @@
+//! Tests that the binary reads kubeconfigs and flags as kubectl does, and what it prints.
+
+#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const TOKEN: &str = "hunter2";
+
+/// An API server with a running upgrade in the namespace `other`, and a home directory.
+struct World {
+    home: TempDir,
+    address: String,
+    /// The heads of the requests, in lower case.
+    requests: Arc<Mutex<String>>,
+}
+
+/// The exit code, and stdout followed by stderr.
+type Output = (Option<i32>, String);
+
+impl World {
+    fn new() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let world = Self {
+            home: tempfile::tempdir().unwrap(),
+            address: listener.local_addr().unwrap().to_string(),
+            requests: Arc::default(),
+        };
+        let requests = Arc::clone(&world.requests);
+        thread::spawn(move || {
+            let mut unanswered = Vec::new();
+            for mut stream in listener.incoming().flatten() {
+                let head: Vec<String> = BufReader::new(&stream)
+                    .lines()
+                    .map_while(Result::ok)
+                    .take_while(|line| !line.is_empty())
+                    .collect();
+                let head = head.join("\n").to_lowercase() + "\n";
+                requests.lock().unwrap().push_str(&head);
+                if head.contains("/namespaces/silent/") {
+                    unanswered.push(stream);
+                    continue;
+                }
+                let body = respond(head.split([' ', '?']).nth(1).unwrap_or_default());
+                write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{body}").ok();
+            }
+        });
+        world.write("config", world.kubeconfig(&json!({"token": TOKEN})));
+        world
+    }
+
+    fn kubeconfig(&self, user: &Value) -> String {
+        let context = json!({"cluster": "a", "user": "ann", "namespace": "team"});
+        let server = format!("http://{}", self.address);
+        let kubeconfig = json!({
+            "current-context": "a",
+            "clusters": [{"name": "a", "cluster": {"server": server}}],
+            "users": [{"name": "ann", "user": user}],
+            "contexts": [{"name": "a", "context": context}],
+        });
+        kubeconfig.to_string()
+    }
+
+    fn write(&self, file: &str, bytes: impl AsRef<[u8]>) {
+        let path = self.home.path().join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, bytes).unwrap();
+    }
+
+    fn run_with(&self, kubeconfigs: &str, args: &[&str]) -> Output {
+        self.requests.lock().unwrap().clear();
+        let output = Command::new(env!("CARGO_BIN_EXE_kubectl-kairos"))
+            .args(args)
+            .current_dir(self.home.path())
+            .env_clear()
+            .env("HOME", self.home.path())
+            .env("KUBECONFIG", kubeconfigs)
+            .output()
+            .unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code(), text)
+    }
+
+    fn run(&self, args: &[&str]) -> Output {
+        self.run_with("config", args)
+    }
+
+    #[track_caller]
+    fn assert_sent(&self, output: &Output, parts: &[&str]) {
+        assert_eq!(output.0, Some(0), "{output:?}");
+        let requests = self.requests.lock().unwrap();
+        for part in parts {
+            assert!(requests.contains(part), "{part}: {requests}");
+        }
+    }
+}
+
+fn respond(path: &str) -> Value {
+    let upgrade = json!({
+        "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeOpUpgrade",
+        "metadata": {"name": "kairos", "namespace": "other"},
+        "spec": {"image": "os:1"},
+        "status": {"phase": "Running"},
+    });
+    let node = json!({
+        "metadata": {"name": "worker-1", "labels": {"kairos.io/release": "v4.7.0"}},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+    });
+    let items = match path.rsplit('/').next() {
+        Some("kairos") => return upgrade,
+        Some("nodeopupgrades") if !path.contains("/team/") => vec![upgrade],
+        Some("nodes") => vec![node],
+        _ => Vec::new(),
+    };
+    json!({"metadata": {}, "items": items})
+}
+
+#[track_caller]
+fn assert_fails((code, text): &Output, cause: &str) {
+    assert_eq!(*code, Some(1), "{text}");
+    assert!(text.contains(cause) && !text.contains(TOKEN), "{text}");
+}
+
+#[test]
+fn empty_namespace_means_that_of_context() {
+    let world = World::new();
+    assert_fails(&world.run(&["pause", "-n", ""]), "no upgrade was found");
+    assert!(!world.requests.lock().unwrap().contains("patch "));
+    let (_, manifest) = world.run(&["upgrade", "os:1", "-n", "", "--dry-run=client"]);
+    assert!(!manifest.contains("namespace"), "{manifest}");
+}
+
+#[test]
+fn empty_flags_are_unset() {
+    let world = World::new();
+    for flag in ["--kubeconfig", "--context", "--cluster", "--user", "--as"] {
+        let output = world.run(&["status", flag, ""]);
+        world.assert_sent(&output, &["/namespaces/team/", "bearer hunter2\n"]);
+        assert!(!world.requests.lock().unwrap().contains("impersonate"));
+    }
+}
+
+#[test]
+fn last_of_repeated_flags_wins() {
+    let world = World::new();
+    let output = world.run(&["status", "-n", "first", "-n", "last"]);
+    world.assert_sent(&output, &["/namespaces/last/"]);
+}
+
+#[test]
+fn names_stay_out_of_other_paths() {
+    let world = World::new();
+    assert_fails(
+        &world.run(&["status", "-n", "a/b"]),
+        "not a valid namespace",
+    );
+    assert_fails(&world.run(&["pause", "kairos?a"]), "named kairos?a");
+    assert_eq!(*world.requests.lock().unwrap(), "");
+}
+
+#[test]
+fn as_flag_impersonates() {
+    let world = World::new();
+    let output = world.run(&["status", "--as", "bob", "--as-group", "ops"]);
+    world.assert_sent(
+        &output,
+        &["impersonate-user: bob", "impersonate-group: ops"],
+    );
+}
+
+#[test]
+fn request_timeout_ends_wait() {
+    let world = World::new();
+    let output = world.run(&["status", "a", "-n", "silent", "--request-timeout=250ms"]);
+    assert_fails(&output, "within 0.25 s");
+    for timeout in ["0", "0s", "90", "1m30s"] {
+        world.assert_sent(&world.run(&["status", "--request-timeout", timeout]), &[]);
+    }
+}
+
+#[test]
+fn list_of_kubeconfigs_is_merged() {
+    let world = World::new();
+    // This is what kubectl writes into a file without contexts.
+    world.write("unset", "current-context: \"\"\nclusters: null\n");
+    world.write("empty", "");
+    for list in ["missing:config", ":config:", "unset:empty:config"] {
+        world.assert_sent(&world.run_with(list, &["status"]), &["/namespaces/team/"]);
+    }
+    assert_fails(&world.run_with("missing", &["status"]), "missing");
+    assert_fails(&world.run(&["status", "--kubeconfig=missing"]), "missing");
+}
+
+#[test]
+fn empty_fields_are_unset() {
+    let world = World::new();
+    let user = json!({"token": TOKEN, "username": "", "password": "", "tokenFile": "", "as": ""});
+    world.write("config", world.kubeconfig(&user).replace("team", ""));
+    let expected = ["/namespaces/default/", "bearer hunter2\n"];
+    world.assert_sent(&world.run(&["status"]), &expected);
+}
+
+#[test]
+fn token_may_have_line_end_or_byte_order_mark() {
+    let world = World::new();
+    world.write(
+        ".kube/config",
+        world.kubeconfig(&json!({"tokenFile": "token"})),
+    );
+    let utf16: Vec<u8> = "\u{feff}hunter2\r\n"
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    for bytes in [
+        &b"hunter2"[..],
+        b"hunter2\n",
+        b"\xef\xbb\xbfhunter2",
+        &utf16,
+    ] {
+        world.write(".kube/token", bytes);
+        world.assert_sent(&world.run_with("", &["status"]), &["bearer hunter2\n"]);
+    }
+    world.write("config", world.kubeconfig(&json!({"token": "hunter2\n"})));
+    world.assert_sent(&world.run(&["status"]), &["bearer hunter2\n"]);
+}
+
+#[test]
+fn errors_name_cause_without_credential() {
+    let world = World::new();
+    let exec = |script: &str| {
+        let version = "client.authentication.k8s.io/v1";
+        let exec = json!({"apiVersion": version, "command": "/bin/sh", "args": ["-c", script]});
+        world.kubeconfig(&json!({"exec": exec}))
+    };
+    let with_password = world
+        .kubeconfig(&json!({}))
+        .replace("http://", "https://ann:hunter2@");
+    for (kubeconfig, cause) in [
+        (
+            "users:\n- name: ann\n  user:\n    token: hunter2\n\tas: bob\n".to_owned(),
+            "from line 4 on",
+        ),
+        (
+            "users:\n- name: ann\n  user: hunter2\n".to_owned(),
+            "line 3",
+        ),
+        (world.kubeconfig(&json!({"token": "hunter2\nb"})), "token"),
+        (
+            world.kubeconfig(&json!({"tokenFile": "/dev/null"})),
+            "no token",
+        ),
+        (exec("echo hunter2; exit 3"), "/bin/sh"),
+        (exec(r#"echo '{"status": {"token": "hunter2"'"#), "plugin"),
+        (
+            exec(r#"printf %s '{"status": {"token": "hunter2\n"}}'"#),
+            "token",
+        ),
+        (with_password, "is reachable"),
+        ("#".repeat(17 << 20), "16 MiB"),
+    ] {
+        world.write("config", kubeconfig);
+        assert_fails(&world.run(&["status"]), cause);
+    }
+}
+
+#[test]
+fn unknown_user_is_not_anonymous() {
+    assert_fails(&World::new().run(&["status", "--user=an"]), "no user an");
+}
+
+#[test]
+fn advised_command_quotes_flags() {
+    let world = World::new();
+    world.write("my $config", world.kubeconfig(&json!({})));
+    let (_, text) = world.run(&["pause", "-n", "team", "--kubeconfig", "my $config"]);
+    let words = shlex::split(text.split('`').nth(1).unwrap()).unwrap();
+    assert!(words.contains(&"my $config".to_owned()), "{text}");
+}
+
+#[test]
+fn status_prints_json() {
+    let world = World::new();
+    let json = |args: &[&str]| {
+        let (_, text) = world.run(args);
+        serde_json::from_str::<Value>(&text).unwrap()
+    };
+    let upgrade = json(&["status", "kairos", "-o", "json"]);
+    assert_eq!(upgrade["kind"], "NodeOpUpgrade");
+    assert_eq!(upgrade["status"], json!({"phase": "Running"}));
+    let overview = json(&["status", "-A", "-o", "json"]);
+    assert_eq!(overview["items"], json!([upgrade]));
+    let node = &overview["nodes"][0];
+    assert_eq!(
+        json!([node["name"], node["kairos"], node["ready"]]),
+        json!(["worker-1", "v4.7.0", true])
+    );
+}
