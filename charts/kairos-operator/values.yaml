@@ -30,6 +30,11 @@ commonLabels: {}
 # to cluster administrators, because operations run commands as root on every node.
 userRole: false
 
+# Run the controllers and automatic updates only on control-plane nodes, because a node can use the
+# tokens of its Pods. Helm drops this requirement if it sees Nodes, but none with that role. Your own
+# nodeSelector or node affinity replaces it.
+controlPlaneOnly: true
+
 # Defaults for all controllers. Setting the same key for one controller, such as nodeop.resources,
 # replaces the whole value for that controller.
 defaults:
@@ -163,8 +168,7 @@ upgrade:
 # scheduling, labels and annotations from defaults. It prefers a control-plane node, unless you set
 # a preferred nodeAffinity.
 autoUpdate:
-  # Create the CronJob. Its token, and push access to the image's repository, each amount to root on
-  # the nodes.
+  # Create the CronJob. Its token amounts to root on the nodes.
   enabled: false
   # Name of the NodeOpUpgrade.
   name: kairos
@@ -183,6 +187,9 @@ autoUpdate:
   # Registry and path to query instead of those in spec.image, such as registry.example.com/kairos.
   # Prefix it with http:// if it has no TLS.
   mirror: ""
+  # Who has to sign a release with cosign: a repository such as https://github.com/OWNER/NAME, the text of
+  # a public key, or none. Defaults to Kairos for an image below quay.io/kairos, and otherwise to none.
+  signedBy: ""
   # Name of a Secret of type kubernetes.io/dockerconfigjson for the registry, in the chart's namespace.
   credentialsSecret: ""
   # Name of a ConfigMap with the registry's CA certificates in the key ca.crt, in the chart's namespace.

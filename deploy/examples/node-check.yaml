@@ -20,4 +20,4 @@ spec:
         readinessProbe:
           timeoutSeconds: 10
           exec:
-            command: [sh, -c, "test -e /host/dev/nvidia0"]  # your check
+            command: [sh, -c, "test -e /host/dev/ttyUSB0"]  # your check

@@ -17,8 +17,9 @@ spec:
         containers:
         - name: sign
           image: ghcr.io/sigstore/cosign/cosign:v3.0.4
+          # Automatic updates need the annotation: the last part of the repository, and the tag.
           args: [sign, --key=/cosign/cosign.key, --use-signing-config=false, --tlog-upload=false,
-            --new-bundle-format=false, $(PUSHED_IMAGE)]
+            "--annotations=release=ubuntu:stable", $(PUSHED_IMAGE)]
           env:
           - {name: COSIGN_PASSWORD, valueFrom: {secretKeyRef: {name: cosign, key: cosign.password}}}
           - {name: DOCKER_CONFIG, value: /login}

@@ -16,10 +16,17 @@ spec:
         RUN apt-get install -y --no-install-recommends smartmontools
     buildImage: {registry: registry.example.com, repository: kairos/ubuntu, tag: stable}
     push: true
+  # The nodes that build and test the image decide what all others boot.
+  affinity: &control-plane
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms:
+        - matchExpressions: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
   exporters:
   # Your tests of the image. If they fail, no node gets it.
   - template:
       spec:
+        affinity: *control-plane
         automountServiceAccountToken: false
         restartPolicy: Never
         containers:
@@ -57,12 +64,9 @@ spec:
           # The node that runs this Pod can use its token.
           affinity:
             nodeAffinity:
-              preferredDuringSchedulingIgnoredDuringExecution:
-              - weight: 100
-                preference: &control-plane
-                  matchExpressions: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
-              # If you trust your workers less than your control plane, uncomment the next line.
-              # requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [*control-plane]}
+              requiredDuringSchedulingIgnoredDuringExecution:
+                nodeSelectorTerms:
+                - matchExpressions: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
           tolerations:
           - {key: node-role.kubernetes.io/control-plane, operator: Exists}
           - {key: node-role.kubernetes.io/master, operator: Exists}

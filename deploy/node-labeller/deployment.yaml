@@ -41,6 +41,12 @@ spec:
       - key: node.kubernetes.io/unschedulable
         operator: Exists
       affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              - key: node-role.kubernetes.io/control-plane
+                operator: Exists
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
           - podAffinityTerm:
@@ -60,9 +66,9 @@ spec:
         image: node-labeller:0.1.0
         imagePullPolicy: IfNotPresent
         args:
-        - --log-format=json
+        - "--log-format=json"
         - "--log-level=info"
-        - --detect-namespace=kairos-operator-detect
+        - "--detect-namespace=kairos-operator-detect"
         env:
         # Detection Pods run the image of the controller.
         - name: DETECT_IMAGE

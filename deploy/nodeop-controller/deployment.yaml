@@ -41,6 +41,12 @@ spec:
       - key: node.kubernetes.io/unschedulable
         operator: Exists
       affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              - key: node-role.kubernetes.io/control-plane
+                operator: Exists
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
           - podAffinityTerm:
@@ -60,9 +66,9 @@ spec:
         image: nodeop-controller:0.1.0
         imagePullPolicy: IfNotPresent
         args:
-        - --log-format=json
+        - "--log-format=json"
         - "--log-level=info"
-        - --priority-class-name=kairos-operations
+        - "--priority-class-name=kairos-operations"
         - "--default-image=busybox:1.37"
         env:
         - name: NODE_NAME

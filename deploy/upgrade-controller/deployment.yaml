@@ -41,6 +41,12 @@ spec:
       - key: node.kubernetes.io/unschedulable
         operator: Exists
       affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              - key: node-role.kubernetes.io/control-plane
+                operator: Exists
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
           - podAffinityTerm:
@@ -60,7 +66,7 @@ spec:
         image: upgrade-controller:0.1.0
         imagePullPolicy: IfNotPresent
         args:
-        - --log-format=json
+        - "--log-format=json"
         - "--log-level=info"
         env:
         # The image of the nodeop-controller has the node agent, which upgrades the nodes.

@@ -60,11 +60,41 @@ that can run a replacement Pod may be cordoned.
 {{- end }}
 {{- end }}
 
-{{/* Affinity of the controller .name. By default, its replicas prefer different nodes. */}}
+{{/*
+"true" if our Pods need a control-plane node. A hosted control plane has no Node, and the Pods would
+stay Pending. `lookup` finds no Node at all under `helm template`, which keeps the requirement.
+*/}}
+{{- define "kairos-operator.needs-control-plane" -}}
+{{- if .Values.controlPlaneOnly }}
+{{- $nodes := (lookup "v1" "Node" "" "").items | default list }}
+{{- $needs := empty $nodes }}
+{{- range $nodes }}
+{{- $needs = or $needs (hasKey (.metadata.labels | default dict) "node-role.kubernetes.io/control-plane") }}
+{{- end }}
+{{- if $needs }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{/*
+The affinity of .settings as JSON, which requires a control-plane node if .needsControlPlane is set.
+A kubelet can get the token of each of its Pods, and can outweigh any preference. Users with their own
+node selector or node affinity have chosen which nodes to trust.
+*/}}
+{{- define "kairos-operator.placement" -}}
+{{- $affinity := deepCopy (.settings.affinity | default dict) }}
+{{- if and .needsControlPlane (not .settings.nodeSelector) (not $affinity.nodeAffinity) }}
+{{- $role := dict "key" "node-role.kubernetes.io/control-plane" "operator" "Exists" }}
+{{- $terms := dict "nodeSelectorTerms" (list (dict "matchExpressions" (list $role))) }}
+{{- $_ := set $affinity "nodeAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" $terms) }}
+{{- end }}
+{{- toJson $affinity }}
+{{- end }}
+
+{{/* The placement of the controller .name. By default, its replicas prefer different nodes. */}}
 {{- define "kairos-operator.affinity" -}}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (dict "app.kubernetes.io/name" .name)) }}
 {{- $spread := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
-{{- merge (deepCopy .settings.affinity) (dict "podAntiAffinity" $spread) | toYaml }}
+{{- merge (include "kairos-operator.placement" . | fromJson) (dict "podAntiAffinity" $spread) | toYaml }}
 {{- end }}
 
 {{/* Full name of the image .image, with its digest, its own tag, the common tag or the version of the chart. */}}
@@ -102,7 +132,7 @@ that can run a replacement Pod may be cordoned.
 {{/* The arguments that pass imagePullSecrets on to the Pods that a controller creates. */}}
 {{- define "kairos-operator.pull-secret-arguments" -}}
 {{- range .Values.imagePullSecrets }}
-- --image-pull-secret={{ .name }}
+- {{ printf "--image-pull-secret=%s" .name | quote }}
 {{- end }}
 {{- end }}
 
@@ -111,7 +141,7 @@ that can run a replacement Pod may be cordoned.
 subjects:
 - kind: ServiceAccount
   name: {{ .name }}
-  namespace: {{ .namespace }}
+  namespace: {{ toYaml .namespace }}
 {{- end }}
 
 {{/* The binding of the controller .name to its ClusterRole. */}}

@@ -10,7 +10,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: auto-update
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels:
     {{- $labels | nindent 4 }}
 ---
@@ -60,7 +60,7 @@ kind: CronJob
 metadata:
   # The alert KairosAutoUpdateFailing selects this name.
   name: kairos-auto-update
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels:
     {{- $labels | nindent 4 }}
 spec:
@@ -86,11 +86,7 @@ spec:
           {{- with .Values.imagePullSecrets }}
           imagePullSecrets: {{ toJson . }}
           {{- end }}
-          {{- /* A kubelet can get the token of each Pod that it attracts. */}}
-          {{- $role := dict "key" "node-role.kubernetes.io/control-plane" "operator" "Exists" }}
-          {{- $term := dict "weight" 100 "preference" (dict "matchExpressions" (list $role)) }}
-          {{- $preferred := dict "preferredDuringSchedulingIgnoredDuringExecution" (list $term) }}
-          affinity: {{ merge (deepCopy ($defaults.affinity | default dict)) (dict "nodeAffinity" $preferred) | toJson }}
+          affinity: {{ include "kairos-operator.placement" (dict "settings" $defaults "needsControlPlane" (include "kairos-operator.needs-control-plane" .)) }}
           {{- range $field, $value := pick $defaults "nodeSelector" "priorityClassName" }}
           {{- if $value }}
           {{ $field }}: {{ toJson $value }}
@@ -109,20 +105,26 @@ spec:
               type: RuntimeDefault
           containers:
           - name: auto-update
-            image: {{ include "kairos-operator.image" (dict "root" $ "image" $own.image) }}
+            image: {{ include "kairos-operator.image" (dict "root" $ "image" $own.image) | toYaml }}
             imagePullPolicy: {{ .Values.image.pullPolicy }}
             args:
             - upgrade
             - --latest
             - --no-create
             - --detach
-            - --name={{ $own.name }}
-            - --namespace={{ $own.namespace }}
+            - {{ printf "--name=%s" $own.name | quote }}
+            - {{ printf "--namespace=%s" $own.namespace | quote }}
             {{- with $own.mirror }}
             - {{ printf "--registry=%s" . | quote }}
             {{- end }}
             {{- if $own.caConfigMap }}
             - --ca-file=/registry/ca.crt
+            {{- end }}
+            {{- with $own.signedBy }}
+            {{- if contains "PRIVATE KEY" . }}
+            {{- fail "autoUpdate.signedBy must be the public key, cosign.pub" }}
+            {{- end }}
+            - {{ printf "--signed-by=%s" . | quote }}
             {{- end }}
             env:
             {{- $env := prepend ($own.extraEnv | default list) (dict "name" "DOCKER_CONFIG" "value" "/registry") }}
@@ -163,7 +165,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: auto-update
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels:
     {{- $labels | nindent 4 }}
 spec:

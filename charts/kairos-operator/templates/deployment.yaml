@@ -1,3 +1,4 @@
+{{- $needsControlPlane := include "kairos-operator.needs-control-plane" . }}
 {{- range include "kairos-operator.controllers" . | fromJsonArray }}
 {{- $context := dict "root" $ "key" .key "settings" .settings "image" (include "kairos-operator.image" (dict "root" $ "image" .settings.image)) }}
 ---
@@ -5,7 +6,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ .name }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ toYaml $.Release.Namespace }}
   labels:
     {{- include "kairos-operator.labels" (dict "root" $ "name" .name) | nindent 4 }}
 spec:
@@ -38,7 +39,7 @@ spec:
       {{- toYaml . | nindent 6 }}
       {{- end }}
       {{- with .settings.priorityClassName }}
-      priorityClassName: {{ . }}
+      priorityClassName: {{ toYaml . }}
       {{- end }}
       {{- with .settings.nodeSelector }}
       nodeSelector:
@@ -50,7 +51,7 @@ spec:
       {{- toYaml . | nindent 6 }}
       {{- end }}
       affinity:
-        {{- include "kairos-operator.affinity" . | nindent 8 }}
+        {{- include "kairos-operator.affinity" (dict "name" .name "settings" .settings "needsControlPlane" $needsControlPlane) | nindent 8 }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -63,14 +64,14 @@ spec:
       {{- end }}
       containers:
       - name: {{ .name }}
-        image: {{ $context.image }}
+        image: {{ toYaml $context.image }}
         imagePullPolicy: {{ $.Values.image.pullPolicy }}
         args:
-        - --log-format={{ .settings.logFormat }}
+        - {{ printf "--log-format=%s" .settings.logFormat | quote }}
         - {{ printf "--log-level=%s" .settings.logLevel | quote }}
         {{- if ne .key "labeller" }}
         {{- range $.Values.watchNamespaces }}
-        - --watch-namespace={{ . }}
+        - {{ printf "--watch-namespace=%s" . | quote }}
         {{- end }}
         {{- end }}
         {{- with include (printf "kairos-operator.arguments.%s" .key) $context | trim }}

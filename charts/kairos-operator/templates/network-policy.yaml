@@ -7,7 +7,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ .name }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ toYaml $.Release.Namespace }}
   labels:
     {{- include "kairos-operator.labels" (dict "root" $ "name" .name) | nindent 4 }}
 spec:
@@ -22,6 +22,16 @@ spec:
     from:
     {{- toYaml . | nindent 4 }}
     {{- end }}
+  {{- if eq .name "artifact-controller" }}
+  # The nginx file server asks here whether a client is a running exporter.
+  - ports:
+    - port: 8081
+    from:
+    - namespaceSelector: {}
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/name: kairos-operator-nginx
+  {{- end }}
   egress:
   - ports:
     {{- range $.Values.networkPolicy.apiServerPorts }}

@@ -5,7 +5,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .name }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ toYaml $.Release.Namespace }}
   labels:
     {{- include "kairos-operator.labels" (dict "root" $ "name" .name) | nindent 4 }}
 spec:
@@ -15,4 +15,9 @@ spec:
   - name: metrics
     port: 8080
     targetPort: admin
+  {{- if eq .name "artifact-controller" }}
+  # The nginx file server asks here whether a client is a running exporter.
+  - name: upload-check
+    port: 8081
+  {{- end }}
 {{- end }}

@@ -1,11 +1,13 @@
 apiVersion: operator.kairos.io/v1alpha1
 kind: NodeOp
-metadata: {name: from-kustomization}
+metadata:
+  name: from-kustomization
+  annotations: {operator.kairos.io/drain-defaults: upgrade}  # only Pods with local data restart in place
 spec:
   nodeSelector:
     matchLabels: {kairos.io/managed: "true"}
   includeNewNodes: true
-  drainOptions: {enabled: true, deleteEmptyDirData: true}
+  drainOptions: {enabled: true}
   rebootOnSuccess: true
   fallbackAfterSeconds: 600  # a node that is not back by then restores its configuration
   env:

@@ -1,4 +1,5 @@
-# Helm values that keep the operator's tokens and its builds off the workers. See docs/install.md.
+# Helm values that keep builds off the workers, and the controllers even if they have a nodeSelector.
+# See docs/install.md.
 defaults:
   affinity: &control-plane
     nodeAffinity:

@@ -1,26 +1,26 @@
-//! Runs the recipes for Renovate and Kyverno with these tools, against a local registry. Opt-in,
+//! Runs the recipes for Renovate and cosign with these tools, against a local registry. Opt-in,
 //! because the tools are large.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::fs;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
+use api_types::nodeopupgrade::NodeOpUpgrade;
 use e2e::assets::{self, Tool};
+use e2e::cluster::Cluster;
 use e2e::command::Run as _;
+use e2e::objects;
+use e2e::plugin::{kairos, kairos_error};
 use e2e::port::Port;
 use e2e::supervisor::{Process, Supervisor};
-use e2e::wait::eventually;
-use rcgen::{KeyPair, PKCS_ED25519, SigningKey as _};
+use e2e::wait::{TIMEOUT, eventually};
+use kube::Api;
 use serde_json::{Value, json};
 
 const GITOPS: &str = include_str!("../../../docs/gitops.md");
-const SECURITY: &str = include_str!("../../../SECURITY.md");
 const SIGNED_IMAGE: &str = include_str!("../../../deploy/examples/signed-image.yaml");
 const UPGRADE: &str = include_str!("../../../deploy/examples/patch-releases.yaml");
-const POLICY: &str = include_str!("../../../deploy/examples/verify-signatures.yaml");
 
 /// A registry, and a directory in which tools run.
 struct Fixture {
@@ -164,97 +164,71 @@ async fn renovate_proposes_patch_and_minor_updates() {
 }
 
 #[tokio::test]
-async fn kyverno_admits_only_signed_images() {
+async fn updater_takes_only_releases_that_cosign_has_signed() {
     let fixture = Fixture::start().await;
-    let [signed, foreign, unsigned, built] =
-        ["signed", "foreign", "unsigned", "built"].map(|name| fixture.push(name));
-    for (key, image) in [("ours", &signed), ("theirs", &foreign)] {
-        fixture
-            .tool(Tool::Cosign)
-            .args(["generate-key-pair", "--output-key-prefix", key])
-            .run()
-            .unwrap();
-        fixture
-            .tool(Tool::Cosign)
-            .args(["sign", "--yes", "--key", &format!("{key}.key"), image])
-            .args(["--use-signing-config=false", "--tlog-upload=false"])
-            .run()
-            .unwrap();
+    let cosign = |line: String| {
+        let offline = ["--use-signing-config=false", "--tlog-upload=false"];
+        let mut command = fixture.tool(Tool::Cosign);
+        command.args(line.split(' ')).args(offline).run().unwrap();
+    };
+    for key in ["ours", "theirs"] {
+        let arguments = ["generate-key-pair", "--output-key-prefix", key];
+        fixture.tool(Tool::Cosign).args(arguments).run().unwrap();
     }
-    sign_as_the_exporter(&fixture, &built);
-    let mut policy: Value = serde_saphyr::from_str(POLICY).unwrap();
-    let attestor = &mut policy["spec"]["attestors"][0]["cosign"];
-    let key = fixture.read("ours.pub");
-    attestor["key"]["data"] = json!(key);
-    // Sigstore's servers cannot be reached. Kyverno needs keys for its logs even if it skips them.
-    attestor["tuf"] = empty_trust_root(&fixture);
-    attestor["ctlog"] = json!({
-        "url": "http://127.0.0.1:1", "rekorPubKey": key, "ctLogPubKey": key,
-        "insecureIgnoreTlog": true,
-    });
-    fixture.write("policy.yaml", &policy.to_string());
+    let [signed, _unsigned, foreign, scanned, retagged] =
+        [1, 2, 3, 4, 5].map(|patch| fixture.push(&format!("kairos/ubuntu:1.0.{patch}")));
+    fixture.write("report.json", "{}");
+    for image in [&signed, &scanned] {
+        cosign(format!(
+            "attest --key=ours.key --predicate=report.json {image}"
+        ));
+    }
+    cosign(format!(
+        "sign --key=ours.key -a release=ubuntu:1.0.1 {signed}"
+    ));
+    cosign(format!(
+        "sign --key=theirs.key -a release=ubuntu:1.0.3 {foreign}"
+    ));
+    cosign(format!(
+        "sign --key=ours.key -a release=ubuntu:0.9.0 {retagged}"
+    ));
+    let built = fixture.push("kairos/ubuntu:stable");
 
-    let tag = format!("{}/signed:latest", fixture.port.address);
-    let with_both = signed.replace('@', ":latest@");
-    let verified = "kairos-operations";
-    let cases = [
-        ("signed", verified, &signed, &signed, Some("pass")),
-        ("unsigned", verified, &signed, &unsigned, Some("fail")),
-        ("other-key", verified, &signed, &foreign, Some("fail")),
-        ("unsigned-agent", verified, &unsigned, &signed, Some("fail")),
-        ("by-exporter", verified, &signed, &built, Some("pass")),
-        ("tag", verified, &signed, &tag, Some("fail")),
-        ("agent-by-tag", verified, &tag, &signed, Some("fail")),
-        ("by-updater", verified, &signed, &with_both, Some("pass")),
-        ("other-namespace", "default", &unsigned, &unsigned, None),
-    ];
-    let pods = cases.map(|(name, namespace, agent, image, _)| {
-        let spec = json!({
-            "initContainers": [{"name": "copy-agent", "image": agent}],
-            "containers": [{"name": "nodeop", "image": image}],
-        });
-        let metadata = json!({"name": name, "namespace": namespace});
-        json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}).to_string()
-    });
-    fixture.write("pods.yaml", &pods.join("\n---\n"));
-    // The Kyverno CLI exits with 1, because some Pods are rejected.
-    let output = fixture
-        .tool(Tool::Kyverno)
-        .args([
-            "apply",
-            "policy.yaml",
-            "--resource",
-            "pods.yaml",
-            "--registry",
-        ])
-        .args(["--policy-report", "--output-format=json"])
-        .output()
-        .unwrap();
-    let report: Value =
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
-    let results: BTreeMap<&str, &str> = report["results"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .filter_map(|result| {
-            result["resources"][0]["name"]
-                .as_str()
-                .zip(result["result"].as_str())
-        })
-        .collect();
-    for (name, .., expected) in cases {
-        assert_eq!(results.get(name).copied(), expected, "{name}: {report}");
+    let cluster = Cluster::builder().start().await.unwrap();
+    cluster.install_crds().await.unwrap();
+    let upgrades = Api::<NodeOpUpgrade>::namespaced(cluster.client().unwrap(), "default");
+    let repository = "registry.example.com/kairos/ubuntu";
+    for (name, tag) in [("versions", "1.0.0"), ("moving", "stable")] {
+        let spec = json!({"image": format!("{repository}:{tag}")});
+        objects::create(&upgrades, json!({"metadata": {"name": name}, "spec": spec})).await;
+        objects::patch_status(&upgrades, name, json!({"phase": "Completed"})).await;
     }
-    assert!(
-        report
-            .to_string()
-            .contains(block(SECURITY, "must be signed").trim()),
-        "{report}"
-    );
+    let registry = format!("--registry=http://{}/kairos", fixture.port.address);
+    let key = format!("--signed-by={}", fixture.read("ours.pub"));
+    let latest = |name| ["upgrade", "--latest", "--detach", &registry, &key, name];
+    let assert_has = async |name: &str, tag: &str, pushed: &str| {
+        let (_, digest) = pushed.split_once('@').unwrap();
+        let image = upgrades.get(name).await.unwrap().spec.image;
+        assert_eq!(image, format!("{repository}:{tag}@{digest}"));
+    };
+
+    let log = kairos_error(&cluster, "default", TIMEOUT, &latest("--name=versions")).await;
+    for expected in [
+        "is signed by the configured key, as ubuntu:1.0.1",
+        "1.0.5 is not installed: it was not signed with `--annotations release=ubuntu:1.0.5`",
+    ] {
+        assert!(log.contains(expected), "{log}");
+    }
+    assert_has("versions", "1.0.1", &signed).await;
+
+    let log = kairos_error(&cluster, "default", TIMEOUT, &latest("--name=moving")).await;
+    assert!(log.contains("has no signature"), "{log}");
+    sign_as_the_exporter(&fixture, &built);
+    kairos(&cluster, "default", TIMEOUT, &latest("--name=moving")).await;
+    assert_has("moving", "stable", &built).await;
 }
 
-/// Runs cosign with the arguments of the exporter in the recipe, and verifies the signature with
-/// the command that the recipe names.
+/// Runs cosign with the arguments of the exporter in the recipe.
 fn sign_as_the_exporter(fixture: &Fixture, image: &str) {
     let artifact: Value = serde_saphyr::from_str(SIGNED_IMAGE).unwrap();
     let container = &artifact["spec"]["exporters"][0]["template"]["spec"]["containers"][0];
@@ -269,58 +243,4 @@ fn sign_as_the_exporter(fixture: &Fixture, image: &str) {
                 .replace("/cosign/cosign.key", "ours.key")
         });
     fixture.tool(Tool::Cosign).args(arguments).run().unwrap();
-    let output = fixture
-        .tool(Tool::Cosign)
-        .args(["verify", "--insecure-ignore-tlog", "--key=ours.pub", image])
-        .run()
-        .unwrap();
-    let printed = String::from_utf8_lossy(&output.stderr);
-    for line in block(SECURITY, "The cosign claims").lines() {
-        assert!(printed.contains(line.trim()), "{printed}");
-    }
-}
-
-/// Writes a TUF repository without targets, and returns the attestor's setting for it.
-/// <https://theupdateframework.github.io/specification/latest/#document-formats>
-fn empty_trust_root(fixture: &Fixture) -> Value {
-    let hex = |bytes: &[u8]| {
-        bytes.iter().fold(String::new(), |mut text, byte| {
-            write!(text, "{byte:02x}").unwrap();
-            text
-        })
-    };
-    let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
-    let public = json!({"public": hex(key.public_key_raw())});
-    let role = json!({"keyids": ["key"], "threshold": 1});
-    let root = json!({
-        "consistent_snapshot": false,
-        "keys": {"key": {"keytype": "ed25519", "scheme": "ed25519", "keyval": public}},
-        "roles": {"root": role, "targets": role, "snapshot": role, "timestamp": role},
-    });
-    for (role, mut signed) in [
-        ("root", root),
-        ("targets", json!({"targets": {}})),
-        (
-            "snapshot",
-            json!({"meta": {"targets.json": {"version": 1}}}),
-        ),
-        (
-            "timestamp",
-            json!({"meta": {"snapshot.json": {"version": 1}}}),
-        ),
-    ] {
-        signed["_type"] = json!(role);
-        signed["spec_version"] = json!("1.0");
-        signed["version"] = json!(1);
-        signed["expires"] = json!("2100-01-01T00:00:00Z");
-        // The signature covers canonical JSON.
-        signed.sort_all_objects();
-        let signature = hex(&key.sign(signed.to_string().as_bytes()).unwrap());
-        let file = json!({"signed": signed, "signatures": [{"keyid": "key", "sig": signature}]});
-        fixture.write(&format!("tuf/{role}.json"), &file.to_string());
-    }
-    let directory = fixture.directory().join("tuf");
-    fs::create_dir(directory.join("targets")).unwrap();
-    let mirror = format!("file://{}", directory.display());
-    json!({"mirror": mirror, "root": {"path": directory.join("root.json")}})
 }

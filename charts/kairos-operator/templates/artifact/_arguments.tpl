@@ -1,4 +1,5 @@
 {{- define "kairos-operator.arguments.artifact" }}
+- "--upload-check-address=0.0.0.0:8081"
 {{- with .settings.tools.auroraboot }}
 - {{ printf "--auroraboot-image=%s" . | quote }}
 {{- end }}
@@ -9,13 +10,13 @@
 - {{ printf "--kairos-init-image=%s" . | quote }}
 {{- end }}
 {{- with .settings.defaultKairosVersion }}
-- --default-kairos-version={{ . }}
+- {{ printf "--default-kairos-version=%s" . | quote }}
 {{- end }}
 {{- if .settings.allowInsecureRegistries }}
 - --allow-insecure-registries
 {{- end }}
 {{- with .settings.signingKeysSecret }}
-- --signing-keys-secret={{ . }}
+- {{ printf "--signing-keys-secret=%s" . | quote }}
 {{- end }}
 {{- with .settings.builder }}
 {{- include "kairos-operator.pull-secret-arguments" $.root }}
@@ -32,7 +33,7 @@
 - {{ printf "--builder-resources=%s" (toJson .) | quote }}
 {{- end }}
 {{- with .priorityClassName }}
-- --priority-class-name={{ . }}
+- {{ printf "--priority-class-name=%s" . | quote }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -40,5 +41,5 @@
 {{- define "kairos-operator.environment.artifact" }}
 # The image of the controller also contains the worker, which runs in builder Pods.
 - name: WORKER_IMAGE
-  value: {{ .image }}
+  value: {{ toYaml .image }}
 {{- end }}

@@ -1,9 +1,9 @@
 {{- define "kairos-operator.arguments.labeller" }}
 {{- with .settings.detect }}
-- --detect-namespace={{ .namespace }}
+- {{ printf "--detect-namespace=%s" .namespace | quote }}
 {{- include "kairos-operator.pull-secret-arguments" $.root }}
 {{- with .priorityClassName }}
-- --priority-class-name={{ . }}
+- {{ printf "--priority-class-name=%s" . | quote }}
 {{- end }}
 {{- end }}
 {{- with .settings.selector }}
@@ -14,5 +14,5 @@
 {{- define "kairos-operator.environment.labeller" }}
 # Detection Pods run the image of the controller.
 - name: DETECT_IMAGE
-  value: {{ .image }}
+  value: {{ toYaml .image }}
 {{- end }}

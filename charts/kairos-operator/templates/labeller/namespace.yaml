@@ -8,7 +8,7 @@
 apiVersion: v1
 kind: Namespace
 metadata:
-  name: {{ .Values.labeller.detect.namespace }}
+  name: {{ toYaml .Values.labeller.detect.namespace }}
   labels:
     {{- include "kairos-operator.labels" (dict "root" $ "name" "node-labeller" "labels" (dict "pod-security.kubernetes.io/enforce" "privileged")) | nindent 4 }}
 {{- end }}

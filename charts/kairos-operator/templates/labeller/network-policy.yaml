@@ -4,7 +4,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: deny-all
-  namespace: {{ .Values.labeller.detect.namespace }}
+  namespace: {{ toYaml .Values.labeller.detect.namespace }}
   labels:
     {{- include "kairos-operator.labels" (dict "root" $ "name" "node-labeller") | nindent 4 }}
 spec:

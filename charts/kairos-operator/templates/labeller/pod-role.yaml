@@ -6,7 +6,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}
-  namespace: {{ .Values.labeller.detect.namespace }}
+  namespace: {{ toYaml .Values.labeller.detect.namespace }}
   labels:
     {{- include "kairos-operator.labels" (dict "root" $ "name" $name) | nindent 4 }}
 rules:
@@ -18,7 +18,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}
-  namespace: {{ .Values.labeller.detect.namespace }}
+  namespace: {{ toYaml .Values.labeller.detect.namespace }}
   labels:
     {{- include "kairos-operator.labels" (dict "root" $ "name" $name) | nindent 4 }}
 roleRef:

@@ -25,7 +25,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ .name }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ toYaml $.Release.Namespace }}
   labels:
     {{- include "kairos-operator.labels" (dict "root" $ "name" .name "labels" $.Values.prometheusRule.labels) | nindent 4 }}
 spec:

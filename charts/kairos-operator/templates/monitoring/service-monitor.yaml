@@ -5,7 +5,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ .name }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ toYaml $.Release.Namespace }}
   labels:
     {{- include "kairos-operator.labels" (dict "root" $ "name" .name "labels" $.Values.serviceMonitor.labels) | nindent 4 }}
 spec:
@@ -14,7 +14,7 @@ spec:
       app.kubernetes.io/name: {{ .name }}
   endpoints:
   - port: metrics
-    interval: {{ $.Values.serviceMonitor.interval }}
+    interval: {{ toYaml $.Values.serviceMonitor.interval }}
     {{- with $.Values.serviceMonitor.relabelings }}
     relabelings:
     {{- toYaml . | nindent 4 }}

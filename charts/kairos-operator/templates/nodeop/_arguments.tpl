@@ -1,12 +1,12 @@
 {{- define "kairos-operator.arguments.nodeop" }}
 {{- with .settings.priorityClass.name }}
-- --priority-class-name={{ . }}
+- {{ printf "--priority-class-name=%s" . | quote }}
 {{- end }}
 {{- with .settings.defaultImage }}
 - {{ printf "--default-image=%s" . | quote }}
 {{- end }}
 {{- range .settings.ignoreWorkloadsIn }}
-- --ignore-workloads-in={{ . }}
+- {{ printf "--ignore-workloads-in=%s" . | quote }}
 {{- end }}
 {{- include "kairos-operator.pull-secret-arguments" $.root }}
 {{- end }}
@@ -16,7 +16,7 @@
 # The image also contains the node agent. Without permission to read its own Pod, the controller
 # cannot discover the image name.
 - name: AGENT_IMAGE
-  value: {{ .image }}
+  value: {{ toYaml .image }}
 {{- end }}
 - name: NODE_NAME
   valueFrom:

@@ -80,6 +80,14 @@ rules:
   # A reboot waits until the volumes of evicted Pods are detached.
   resources: [volumeattachments]
   verbs: [list]
+- apiGroups: [admissionregistration.k8s.io]
+  # A drain evicts the Pods of admission webhooks after the Pods that they admit.
+  resources: [mutatingwebhookconfigurations, validatingwebhookconfigurations]
+  verbs: [list]
+- apiGroups: [""]
+  # The Service of such a webhook selects its Pods.
+  resources: [services]
+  verbs: [get]
 - apiGroups: [""]
   # Health checks read as this user, so that they cannot use the controller's own permissions.
   resources: [users]

@@ -5,7 +5,7 @@
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
 metadata:
-  name: {{ .priorityClass.name }}
+  name: {{ toYaml .priorityClass.name }}
   labels:
     {{- include "kairos-operator.labels" (dict "root" $ "name" "nodeop-controller") | nindent 4 }}
 value: {{ .priorityClass.value | int }}

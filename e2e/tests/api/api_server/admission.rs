@@ -202,6 +202,7 @@ async fn only_controller_rolls_back_with_its_image(cluster: &Cluster, image: &st
     });
     let rollback = json!(rollback_node_op(
         &serde_json::from_value(upgrade).unwrap(),
+        0,
         vec!["worker".to_owned()],
         "ghcr.io/kairos/nodeop-controller:1",
     ));

@@ -40,7 +40,7 @@ async fn stored_invalid_node_op_stays_writable() {
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace.name(), &resource);
     let stored = json!({
         "apiVersion": "stored.kairos.io/v1alpha1", "kind": "NodeOp", "metadata": {"name": "stored"},
-        "spec": {"command": [""], "image": "bad image:::", "concurrency": "2", "nodeSelector": {},
+        "spec": {"command": [""], "image": "bad image:::", "concurrency": -1, "nodeSelector": {},
             "verify": {"command": [], "image": ""}},
     });
     let apply = PatchParams::apply("test");

@@ -2,7 +2,7 @@
 //! only one test runs at a time.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use api_types::nodeop::{NodeOp, NodeReason};
@@ -168,7 +168,7 @@ impl Fixture {
         self.cluster.apply_yaml(yaml).await.unwrap();
     }
 
-    /// Returns `true` if the CRD of NodeOps has a field that the older version lacks.
+    /// Returns `true` if the CRD of NodeOps has a field that the Go operator lacks.
     pub(crate) async fn knows_verify(&self) -> bool {
         let path = "-o=jsonpath={.spec.versions[0].schema.openAPIV3Schema\
                     .properties.spec.properties.verify.type}";
@@ -315,7 +315,7 @@ impl Fixture {
 }
 
 /// Returns the block of commands in docs/uninstall.md that contains this text.
-fn uninstall_step(text: &str) -> String {
+pub(super) fn uninstall_step(text: &str) -> String {
     std::fs::read_to_string(chart::root().join("docs/uninstall.md"))
         .unwrap()
         .split("```")
@@ -331,7 +331,3 @@ pub(crate) const CRDS: [&str; 3] = [
     "CustomResourceDefinition /nodeopupgrades.operator.kairos.io",
     "CustomResourceDefinition /osartifacts.build.kairos.io",
 ];
-
-pub(crate) fn older_chart() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/older-chart")
-}

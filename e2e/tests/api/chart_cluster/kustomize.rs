@@ -20,6 +20,9 @@ const TAINTS: [&str; 4] = [
 async fn apply_is_repeatable_and_delete_cleans_up() {
     let fixture = Fixture::new().await;
     let before = fixture.everything().await;
+    let role = "node-role.kubernetes.io/control-plane";
+    let label = ["label", "nodes", "--all", &format!("{role}=")];
+    fixture.kubectl(&label).await.assert_success();
     let taint = ["taint", "nodes", "--all", "--overwrite"];
     fixture
         .kubectl(&[&taint[..], &TAINTS].concat())
@@ -57,6 +60,8 @@ async fn apply_is_repeatable_and_delete_cleans_up() {
         .kubectl(&["uncordon", "simulated-0", "simulated-1"])
         .await
         .assert_success();
+    let unlabel = ["label", "nodes", "--all", &format!("{role}-")];
+    fixture.kubectl(&unlabel).await.assert_success();
     for line in again.assert_success().text.lines() {
         assert!(line.ends_with("unchanged"), "{line}");
     }

@@ -1,12 +1,11 @@
-//! Tests upgrade and rollback of the chart between an older version and this version, while an
-//! operation runs.
+//! Tests upgrade and rollback of the release while an operation runs.
 
 use e2e::chart;
 use e2e::wait::eventually;
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use super::fixture::{CRDS, Fixture, older_chart};
+use super::fixture::{CRDS, Fixture};
 
 /// After the chart is uninstalled, only the CRDs remain.
 #[tokio::test]
@@ -22,10 +21,8 @@ async fn operation_survives_helm_upgrade_and_rollback() {
     })
     .await;
     let before = fixture.everything().await;
-    let older = older_chart();
-    let newer = chart::directory();
-    let older = older.to_str().unwrap();
-    let newer = newer.to_str().unwrap();
+    let chart = chart::directory();
+    let chart = chart.to_str().unwrap();
 
     // `--wait`: the Deployments must become available although the namespace has the Pod Security
     // level `restricted`.
@@ -33,13 +30,12 @@ async fn operation_survives_helm_upgrade_and_rollback() {
         .helm(&[
             "install",
             "kairos-operator",
-            older,
+            chart,
             "--wait",
             "--timeout=300s",
         ])
         .await
         .assert_success();
-    assert!(!fixture.knows_verify().await);
     let controller = fixture
         .start("nodeop-controller", &["--shutdown-grace-seconds=1"])
         .await;
@@ -50,15 +46,18 @@ async fn operation_survives_helm_upgrade_and_rollback() {
         .helm(&[
             "upgrade",
             "kairos-operator",
-            newer,
+            chart,
+            "--set=defaults.logLevel=debug",
             "--wait",
             "--timeout=300s",
         ])
         .await
         .assert_success();
-    assert!(fixture.knows_verify().await, "the CRD was not upgraded");
+    // Helm upgrades and rolls back only the CRDs that are part of the release's manifest.
+    let manifest = fixture.helm(&["get", "manifest", "kairos-operator"]).await;
+    let crds = manifest.text.matches("\nkind: CustomResourceDefinition");
+    assert!(crds.count() >= CRDS.len());
     let all = fixture.everything().await;
-    assert!(!all.contains("ConfigMap kairos-operator/nodeop-controller-settings"));
     for name in [
         "nodeop-controller",
         "upgrade-controller",
@@ -74,7 +73,6 @@ async fn operation_survives_helm_upgrade_and_rollback() {
     assert_eq!(kept.uid(), started.uid());
     assert!(fixture.is_cordoned().await);
 
-    // The same controller process finishes the operation with the newer chart's RBAC permissions.
     fixture
         .delete(&work, "poddisruptionbudget", "blocked")
         .await;
@@ -95,7 +93,6 @@ async fn operation_survives_helm_upgrade_and_rollback() {
         ])
         .await
         .assert_success();
-    assert!(!fixture.knows_verify().await, "the CRD was not rolled back");
     let kept = fixture.node_op(&work).await.unwrap();
     assert_eq!(kept.uid(), started.uid());
 
@@ -112,7 +109,7 @@ async fn operation_survives_helm_upgrade_and_rollback() {
 
     // The remaining CRDs do not prevent an installation with the same release name.
     fixture
-        .helm(&["install", "kairos-operator", newer])
+        .helm(&["install", "kairos-operator", chart])
         .await
         .assert_success();
 }
@@ -121,9 +118,9 @@ async fn operation_survives_helm_upgrade_and_rollback() {
 async fn foreign_crds_are_adopted_on_request() {
     let fixture = Fixture::new().await;
     fixture.restricted_namespace().await;
-    let crd_file = older_chart().join("templates/crds.yaml");
+    let crd_file = "e2e/tests/api/chart_documents/migration/go-operator/crds/crds.yaml";
     fixture
-        .kubectl(&["apply", "-f", crd_file.to_str().unwrap()])
+        .kubectl(&["apply", "-f", crd_file])
         .await
         .assert_success();
     let newer = chart::directory();

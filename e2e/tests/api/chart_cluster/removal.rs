@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
-use super::fixture::Fixture;
+use super::fixture::{Fixture, uninstall_step};
 
 /// Starts two controllers, a drain and a build. The tests kill the controllers, because removing
 /// the operator would delete their Pods.
@@ -83,9 +83,10 @@ async fn helm_reinstall_continues_operations() {
     nothing_remains(&fixture, namespace, &work).await;
 }
 
-/// `kubectl delete` waits for a drain whose controller is gone. The documented steps end the wait.
+/// Deleting the CRDs would delete each OSArtifact with its volume, and would wait for a drain whose
+/// controller is gone.
 #[tokio::test]
-async fn kubectl_delete_waits_for_orphaned_drain() {
+async fn kustomize_removal_keeps_built_files() {
     let fixture = Fixture::new().await;
     fixture
         .kubectl(&["apply", "-k", "deploy/default"])
@@ -97,20 +98,17 @@ async fn kubectl_delete_waits_for_orphaned_drain() {
     for controller in &controllers {
         controller.kill().unwrap();
     }
-    let args = [
-        "delete",
-        "-k",
-        "deploy/default",
-        "--ignore-not-found",
-        "--timeout=10s",
-    ];
-    let output = fixture.kubectl(&args).await;
-    let is_late = ["timed out", "deadline exceeded"].map(|message| output.text.contains(message));
-    assert!(
-        !output.succeeded && is_late.contains(&true),
-        "{}",
-        output.text
-    );
+    let command = uninstall_step("kubectl delete -k");
+    let mut args: Vec<&str> = command.split_whitespace().skip(1).collect();
+    args.push("--timeout=120s");
+    fixture.kubectl(&args).await.assert_success();
+
+    let all = fixture.everything().await;
+    for kept in ["OSArtifact", "PersistentVolumeClaim"] {
+        let start = format!("{kept} {work}/image");
+        assert!(all.iter().any(|line| line.starts_with(&start)), "{kept}");
+    }
+    assert!(!all.contains("Deployment kairos-operator/nodeop-controller"));
     fixture.remove_leftovers().await;
     nothing_remains(&fixture, namespace, &work).await;
 }

@@ -1,4 +1,4 @@
-# Stand-ins for the CRDs of Flux, Argo CD, k3s and Kyverno. They have only the fields that
+# Stand-ins for the CRDs of Flux, Argo CD and k3s. They have only the fields that
 # the documents and examples use, so that a strict dry run rejects a misspelled field.
 apiVersion: v1
 kind: Namespace
@@ -186,17 +186,3 @@ spec:
               interval: {type: string}
               url: {type: string, pattern: "^oci://.*$"}
               ref: {type: object, properties: {tag: {type: string}}}
----
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: imagevalidatingpolicies.policies.kyverno.io}
-spec:
-  group: policies.kyverno.io
-  names: {kind: ImageValidatingPolicy, plural: imagevalidatingpolicies}
-  scope: Cluster
-  versions:
-  - name: v1
-    served: true
-    storage: true
-    # The Kyverno CLI checks the fields, in api_recipes.
-    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}

@@ -97,7 +97,7 @@ const ELSEWHERE: [(&str, &str); 10] = [
     ),
     (
         "kubectl delete -k deploy/default",
-        "kubectl_delete_waits_for_orphaned_drain",
+        "kustomize_removal_keeps_built_files",
     ),
     (
         "helm install kairos-operator \"$CHART\" --namespace kairos-operator \
@@ -120,7 +120,7 @@ done";
 async fn documented_commands_and_manifests_work() {
     let fixture = Fixture::new().await;
     // docs/monitoring.md switches the alerts on, and docs/gitops.md and the examples have
-    // manifests of Flux, Argo CD, k3s and Kyverno.
+    // manifests of Flux, Argo CD and k3s.
     for crds in [
         include_str!("../chart_cluster/monitoring.yaml"),
         include_str!("git.yaml"),

@@ -25,7 +25,8 @@ case " $* " in
   esac
   echo "$output" >&2
   exit 1 ;;
-*" kairos download "*|*" kairos upgrade osartifact/"*|*" kairos status osartifact/"*" --watch "*)
+*" kairos download "*|*" kairos upgrade osartifact/"*|*" kairos upgrade --latest "*|\
+*" kairos status osartifact/"*" --watch "*)
   set -- "$@" --help ;;
 *" kairos rollback "*|*" --preview "*) set -- "$@" --dry-run client ;;
 *" kairos run --reboot "*) shift 2; set -- kairos run --dry-run client "$@" ;;

@@ -136,6 +136,7 @@ autoUpdate:
   image:
     repository: plugin
   mirror: mirror.example.com/kairos
+  signedBy: https://github.com/example/os
   credentialsSecret: mirror
   caConfigMap: mirror-ca
   extraEnv:

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use e2e::assets::{self, Tool};
@@ -31,41 +32,75 @@ fn copy() -> TempDir {
     directory
 }
 
-/// Users who have no checkout apply it from a URL.
-#[test]
-fn git_url_matches_checkout() {
-    let directory = copy();
-    let root = directory.path().to_str().unwrap();
+/// Commits the directory to a new Git repository, and returns the URL of `deploy/default` there.
+fn commit(directory: &Path) -> String {
     for args in [
         "init --quiet --initial-branch=main",
         "add .",
         "-c user.name=test -c user.email=test@example.com commit --quiet --message=deploy",
     ] {
         let mut git = Command::new("git");
-        git.args(["-C", root]).args(args.split(' ')).run().unwrap();
+        git.current_dir(directory)
+            .args(args.split(' '))
+            .run()
+            .unwrap();
     }
-    let from_url = build(&format!("file://{root}//deploy/default?ref=main"));
-    assert!(from_url == build(&format!("{root}/deploy/default")));
+    format!("file://{}//deploy/default?ref=main", directory.display())
+}
+
+/// Returns the paragraph of docs/install.md that contains this text.
+fn guide_block(text: &str) -> String {
+    let guide = fs::read_to_string(chart::root().join("docs/install.md")).unwrap();
+    let block = guide.split("\n\n").find(|block| block.contains(text));
+    block.unwrap().to_owned()
+}
+
+/// Writes the overlay of docs/install.md into the directory `overlay` of the result. Its Git URL
+/// names a copy of this repository.
+pub(crate) fn documented_overlay(registry: &str, tag: &str) -> TempDir {
+    const URL: &str = "https://git.example.com/kairos-operator//deploy/default?ref=main";
+    let directory = copy();
+    let overlay = guide_block(URL)
+        .replace("registry.example.com/kairos", registry)
+        .replace("TAG", tag)
+        .replace(URL, &commit(directory.path()));
+    fs::create_dir(directory.path().join("overlay")).unwrap();
+    fs::write(directory.path().join("overlay/kustomization.yaml"), overlay).unwrap();
+    directory
+}
+
+/// Users who have no checkout apply it from a URL.
+#[test]
+fn git_url_matches_checkout() {
+    let directory = copy();
+    let from_url = build(&commit(directory.path()));
+    let default = directory.path().join("deploy/default");
+    assert!(from_url == build(default.to_str().unwrap()));
 }
 
 #[test]
 fn image_override_reaches_created_pods() {
-    let directory = copy();
-    let default = directory.path().join("deploy/default");
-    let path = default.join("kustomization.yaml");
-    let images = "images:\n- name: node-labeller\n  newName: example.com/labeller\n  newTag: v2\n\
-                  - name: artifact-controller\n  newName: example.com/artifacts\n\
-                  - name: nodeop-controller\n  newName: example.com/nodeop\n";
-    fs::write(&path, fs::read_to_string(&path).unwrap() + images).unwrap();
-    let built = build(default.to_str().unwrap());
-    for (variable, image) in [
-        ("DETECT_IMAGE", "example.com/labeller:v2"),
-        ("AGENT_IMAGE", "example.com/nodeop:"),
-        ("WORKER_IMAGE", "example.com/artifacts:"),
-    ] {
-        let (_, after) = built.split_once(&format!("- name: {variable}\n")).unwrap();
-        let value = after.lines().next().unwrap();
-        assert!(value.contains(image), "{variable}: {value}");
+    let directory = documented_overlay("example.com:5000/own", "v2");
+    let overlay = directory.path().join("overlay");
+    let in_place = directory.path().join("deploy/default");
+    let edited = fs::read_to_string(in_place.join("kustomization.yaml"))
+        .unwrap()
+        .replace("# images:", "images:")
+        .replace("# - {name:", "- {name:")
+        .replace("registry.example.com/kairos", "example.com:5000/own")
+        .replace("TAG", "v2");
+    fs::write(in_place.join("kustomization.yaml"), edited).unwrap();
+    for target in [overlay, in_place] {
+        let built = build(target.to_str().unwrap());
+        for (variable, image) in [
+            ("DETECT_IMAGE", "node-labeller"),
+            ("AGENT_IMAGE", "nodeop-controller"),
+            ("WORKER_IMAGE", "artifact-controller"),
+        ] {
+            let (_, after) = built.split_once(&format!("- name: {variable}\n")).unwrap();
+            let expected = format!("value: example.com:5000/own/{image}:v2");
+            assert_eq!(after.lines().next().unwrap().trim(), expected);
+        }
     }
 }
 
@@ -81,7 +116,6 @@ fn pod_specs(manifests: &str) -> BTreeMap<String, Value> {
         .collect()
 }
 
-/// `node_untrusted` shows the effect of the Helm values.
 #[test]
 fn control_plane_component_matches_helm_values() {
     let directory = copy();
@@ -100,8 +134,7 @@ fn control_plane_component_matches_helm_values() {
     fs::write(path, edited).unwrap();
     let by_kustomize = pod_specs(&build(deploy.join("default").to_str().unwrap()));
     assert_eq!(by_kustomize.len(), 5);
-    let by_hand = pod_specs(&weekly.replace("# required", "required"));
-    for (name, pod) in by_kustomize.iter().chain(&by_hand) {
+    for (name, pod) in &by_kustomize {
         assert_eq!(pod["affinity"], by_helm[name]["affinity"], "{name}");
     }
     let [found, expected] = [by_kustomize, by_helm].map(|pods| {
@@ -111,16 +144,59 @@ fn control_plane_component_matches_helm_values() {
     assert_eq!(found, expected);
 }
 
-/// A k0s cluster may have no control-plane node, so the default must not require one.
+/// Returns the node affinity of each controller and of the updater.
+fn node_affinities(manifests: &str) -> Vec<Value> {
+    pod_specs(manifests)
+        .into_values()
+        .map(|pod| pod["affinity"]["nodeAffinity"].clone())
+        .collect()
+}
+
+/// `node_untrusted` shows that no worker gets a token then.
 #[test]
-fn scheduled_jobs_only_prefer_control_plane() {
-    let weekly = include_str!("../../../../deploy/examples/weekly-rebuild.yaml");
+fn tokens_require_control_plane_by_default() {
     let role = json!({"key": "node-role.kubernetes.io/control-plane", "operator": "Exists"});
-    let terms = json!([{"weight": 100, "preference": {"matchExpressions": [role]}}]);
-    for manifests in [weekly, &super::render(&["--set=autoUpdate.enabled=true"])] {
-        assert_eq!(
-            pod_specs(manifests)["kairos-auto-update"]["affinity"]["nodeAffinity"],
-            json!({"preferredDuringSchedulingIgnoredDuringExecution": terms})
-        );
+    let terms = json!({"nodeSelectorTerms": [{"matchExpressions": [role]}]});
+    let required = json!({"requiredDuringSchedulingIgnoredDuringExecution": terms});
+    let weekly = include_str!("../../../../deploy/examples/weekly-rebuild.yaml");
+    let default = chart::root().join("deploy/default");
+    let spread = r#"--set-json=defaults.affinity={"podAntiAffinity":{}}"#;
+    for (manifests, count) in [
+        (super::render(&["--set=autoUpdate.enabled=true"]), 5),
+        (super::render(&[spread]), 4),
+        (build(default.to_str().unwrap()), 4),
+        (weekly.to_owned(), 1),
+    ] {
+        assert_eq!(node_affinities(&manifests), vec![required.clone(); count]);
     }
+    let build = &super::documents(weekly)[0]["spec"];
+    for pod in [build, &build["exporters"][0]["template"]["spec"]] {
+        assert_eq!(pod["affinity"]["nodeAffinity"], required);
+    }
+}
+
+#[test]
+fn own_placement_replaces_control_plane() {
+    let term = json!({"weight": 1, "preference": {}});
+    let own = json!({"preferredDuringSchedulingIgnoredDuringExecution": [term]});
+    for (value, expected) in [
+        ("controlPlaneOnly=false".to_owned(), Value::Null),
+        (r#"defaults.nodeSelector={"a":"b"}"#.to_owned(), Value::Null),
+        (format!("defaults.affinity.nodeAffinity={own}"), own),
+    ] {
+        let set = format!("--set-json={value}");
+        let manifests = super::render(&["--set=autoUpdate.enabled=true", &set]);
+        assert_eq!(node_affinities(&manifests), vec![expected; 5], "{value}");
+    }
+}
+
+#[test]
+fn documented_patch_drops_control_plane() {
+    let directory = documented_overlay("example.com", "v2");
+    let overlay = directory.path().join("overlay");
+    let path = overlay.join("kustomization.yaml");
+    let patched = fs::read_to_string(&path).unwrap() + "\n" + &guide_block("patches:");
+    fs::write(path, patched).unwrap();
+    let manifests = build(overlay.to_str().unwrap());
+    assert_eq!(node_affinities(&manifests), vec![Value::Null; 4]);
 }

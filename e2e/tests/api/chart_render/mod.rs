@@ -2,7 +2,7 @@
 //! the kustomizations.
 
 mod images;
-mod kustomize;
+pub(crate) mod kustomize;
 
 use std::fs;
 use std::path::PathBuf;
@@ -51,6 +51,33 @@ fn elide_dashboards(rendered: &str) -> String {
 fn every_option_has_its_effect() {
     let rendered = render(&[&all_options()]);
     insta::assert_snapshot!("all-options", elide_dashboards(&rendered));
+}
+
+/// YAML reads the name 1000 as a number, and cuts a plain value at " #".
+#[test]
+fn values_stay_text() {
+    let values = serde_json::json!({
+        "watchNamespaces": ["1000"],
+        "imagePullSecrets": [{"name": "1000"}],
+        "defaults": {"priorityClassName": "1000"},
+        "nodeop": {"priorityClass": {"name": "1000"}},
+        "labeller": {"detect": {"namespace": "1000"}},
+        "autoUpdate": {"name": "1000", "namespace": "1000"},
+        "artifact": {"defaultKairosVersion": "v4.7.0 #1"},
+    });
+    let file = tempfile::NamedTempFile::new().unwrap();
+    serde_json::to_writer(&file, &values).unwrap();
+    let values = format!("--values={}", file.path().display());
+    let rendered = render(&[&all_options(), &values, "--namespace=10000"]);
+    let rendered = Value::from(documents(&rendered)).to_string();
+    for field in ["name", "namespace", "priorityClassName"] {
+        assert!(
+            rendered.contains(&format!(r#""{field}":"1000""#)),
+            "{field}"
+        );
+        assert!(!rendered.contains(&format!(r#""{field}":1000"#)), "{field}");
+    }
+    assert!(rendered.contains(r#""--default-kairos-version=v4.7.0 #1""#));
 }
 
 #[test]
