@@ -64,7 +64,7 @@ impl World {
             sets: vec![app.nodes.len()],
             ..Scale::default()
         });
-        for (kind, object) in objects::volumes(app) {
+        for (kind, object) in [objects::volumes(app), objects::webhook(app)].concat() {
             self.create(kind, object, Actor::Kubernetes);
         }
         for (position, node) in app.nodes.iter().enumerate() {
@@ -86,6 +86,7 @@ impl World {
             return;
         }
         self.apply_changes();
+        self.report_devices();
         for app in 0..self.apps.all.len() {
             self.run_controller(app);
             self.schedule_members(app);

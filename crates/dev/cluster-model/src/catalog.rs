@@ -111,6 +111,8 @@ pub(crate) struct Pods {
     pub(crate) change: Option<Change>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) update: Option<Update>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) preempts: bool,
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -139,6 +141,7 @@ impl Pods {
             startup: self.startup,
             change: self.change,
             update: self.update,
+            preempts: self.preempts,
             ..App::default()
         }
     }

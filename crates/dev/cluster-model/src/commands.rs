@@ -5,7 +5,7 @@ use api_types::names::{
     AGENT_CONTAINER, ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT, ENV_NODE_IS_NEW,
     ENV_NODE_IS_UNVERIFIED, ENV_NODE_RUNS_FAILED_SYSTEM, ENV_VERIFY_TIMEOUT_SECONDS,
 };
-use node_agent::at_boot::watchdog::rules::{Gateway, Timeouts};
+use node_agent::at_boot::watchdog::rules::{Gateway, Timeouts, Verification};
 use serde_json::Value;
 
 use crate::setting::Setting;
@@ -34,6 +34,15 @@ fn variable<'a>(pod: &'a Object, name: &str) -> Option<&'a str> {
         .iter()
         .find(|variable| variable["name"] == name)?["value"]
         .as_str()
+}
+
+/// Returns the image of a Pod that runs a step of an upgrade.
+fn image_of(pod: &Object) -> System {
+    let reference = text(&pod["spec"]["containers"][0]["image"]);
+    System {
+        image: reference.split('@').next().unwrap().to_owned(),
+        digest: variable(pod, ENV_IMAGE_DIGEST).map(str::to_owned),
+    }
 }
 
 /// Returns the options of the node agent, if this command runs a step of an upgrade.
@@ -138,6 +147,9 @@ impl World {
         let duration = match state.purpose {
             Purpose::Workload => return self.run_replica(state.replica?, &state.node, since),
             Purpose::Reboot => return None,
+            Purpose::Resolve if pod["spec"]["containers"][0]["args"][0] == "cancel" => {
+                return self.is_due(since + 1).then(|| self.run_cancel(pod));
+            }
             Purpose::Resolve => return self.run_resolving_container(pod),
             Purpose::Preflight | Purpose::Verify => 3,
             Purpose::Command if self.scenario.setting == Setting::SlowCommand => 110,
@@ -159,10 +171,7 @@ impl World {
                 Exit::new(1, "it failed")
             }
             Some(options) => {
-                let image = System {
-                    image: text(&container["image"]).split('@').next()?.to_owned(),
-                    digest: variable(pod, ENV_IMAGE_DIGEST).map(str::to_owned),
-                };
+                let image = image_of(pod);
                 match purpose {
                     Purpose::Preflight => self.run_preflight(pod, &node, &image, options),
                     Purpose::Command => self.run_apply(pod, &operation, &node, image, options),
@@ -172,6 +181,9 @@ impl World {
             None if is_rollback(&container["command"]) => {
                 let request = rollback_request(&container["command"]);
                 self.run_rollback(purpose, &operation, &node, request)
+            }
+            None if purpose == Purpose::Preflight && self.has_earlier_change(&operation, &node) => {
+                Exit::new(0, "the node has the change")
             }
             None => Exit::new(0, ""),
         };
@@ -238,6 +250,7 @@ impl World {
             let before = self.machines[node].passive.clone();
             install(self.machine(node), pod, image, text(&options["requestId"]));
             self.check_previous_image_is_kept(node, &before);
+            self.check_good_image_is_kept(node, &before);
             self.note_new_image(node);
             let timeouts = serde_json::from_value(options["fallbackAfterSeconds"].clone())
                 .ok()
@@ -258,6 +271,49 @@ impl World {
             return Exit::new(1, "the node has left the image");
         }
         Exit::new(0, "")
+    }
+
+    /// Ends a container that is being deleted. An upgrade with a watchdog meets the worst case: its
+    /// image is written by then.
+    pub(crate) fn interrupt_container(&mut self, pod: &Object) {
+        let state = self.pods[pod.name()].clone();
+        let options = upgrade_options(&pod["spec"]["containers"][0]["command"]);
+        if state.purpose == Purpose::Command
+            && self.scenario.operation.arms_watchdog()
+            && let Some(options) = options
+        {
+            self.run_apply(pod, &state.operation, &state.node, image_of(pod), &options);
+        }
+    }
+
+    /// Simulates `node-agent cancel`.
+    fn run_cancel(&mut self, pod: &Object) -> Exit {
+        let node = text(&pod["spec"]["nodeName"]);
+        let request = flag(&pod["spec"]["containers"][0], "--installed-for");
+        let machine = &self.machines[node];
+        let last = machine.last_upgrade.as_ref();
+        let is_in_passive_slot =
+            machine.runs_passive || last.is_some_and(|last| last.boot == machine.boot);
+        let is_verified = match &machine.watchdog {
+            Some(watchdog) => watchdog.verification == Some(Verification::Done),
+            None => self.history.nodes[node].image.was_released,
+        };
+        let is_of_request = last.is_some_and(|last| Some(&*last.request) == request);
+        if !is_in_passive_slot && !is_verified && (is_of_request || self.is_watchdog_running(node))
+        {
+            return Exit::new(1, "The node already runs an image that is not verified.");
+        }
+        if is_in_passive_slot {
+            self.log(format!("{node} selects its running system"));
+            self.announce_rollback(node);
+            self.machine(node).select_passive();
+        }
+        let machine = self.machine(node);
+        let boot = machine.boot;
+        machine
+            .watchdog
+            .take_if(|watchdog| watchdog.subject == Subject::Image && watchdog.armed_in == boot);
+        Exit::new(0, "The node boots its running system next.")
     }
 
     /// Simulates `node-agent upgrade verify`.

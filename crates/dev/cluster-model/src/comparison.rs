@@ -7,10 +7,12 @@
 //! ```
 
 mod bad_image;
+mod busy;
 mod cluster;
 mod damage;
 mod generate;
 mod good_image;
+mod incident;
 mod limit;
 mod reference;
 mod remedy;
@@ -21,6 +23,7 @@ mod upgrade;
 use std::fmt;
 
 pub use self::bad_image::{BadImage, DefectKind};
+pub use self::busy::{BusyEnd, BusyRun, busy};
 pub use self::cluster::Cluster;
 pub use self::reference::Verdict;
 use self::remedy::KnownLimitation;

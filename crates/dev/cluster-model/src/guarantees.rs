@@ -9,6 +9,7 @@
 
 mod apps;
 mod at_most_once;
+mod completed_nodes;
 mod configuration;
 mod cordons;
 mod drained;
@@ -21,6 +22,7 @@ mod quorum;
 mod requests;
 mod rollbacks;
 mod true_success;
+mod unverified;
 mod upgrade_limits;
 mod workloads;
 
@@ -194,11 +196,14 @@ impl World {
         if is_cordoned(before) != is_cordoned(after) {
             self.check_cordon_change(after, actor);
         }
-        if matches!(actor, Actor::Operator(_))
-            && before.annotation(ANNOTATION_PENDING_VERIFICATION).is_some()
+        if before.annotation(ANNOTATION_PENDING_VERIFICATION).is_some()
             && !self.has_pending_verification(name)
         {
-            self.note_withdrawn_verification(name);
+            if matches!(actor, Actor::Operator(_)) {
+                self.note_withdrawn_verification(name);
+            } else {
+                self.note_accepted_image(name);
+            }
         }
         if claimant(before) != claimant(after) {
             match claimant(after) {
@@ -207,6 +212,7 @@ impl World {
             }
             if let Some(operation) = claimant(before) {
                 self.check_release(operation, name);
+                self.check_image_is_cancelled(operation, name);
             }
         }
     }
@@ -269,6 +275,9 @@ impl World {
             if has_failed(entry) {
                 self.note_failure(node);
                 self.check_failed_node_falls_back(node);
+                if is_upgrade && entry["reason"] == "WorkloadsNotReady" {
+                    self.note_broken_apps(node);
+                }
             }
         }
         let phase = &after["status"]["phase"];

@@ -43,7 +43,9 @@ impl World {
             Purpose::Preflight
         } else if pod.label(LABEL_REBOOT).is_some() {
             Purpose::Reboot
-        } else if pod["spec"]["containers"][0]["args"][0] == "configuration" {
+        } else if ["configuration", "cancel"]
+            .contains(&text(&pod["spec"]["containers"][0]["args"][0]))
+        {
             Purpose::Resolve
         } else {
             Purpose::Verify
@@ -160,8 +162,11 @@ impl World {
             Run::Running { .. } if pod.is_terminating() => {
                 let grace = pod["metadata"]["deletionGracePeriodSeconds"].as_u64()?;
                 let deleted = seconds(&pod["metadata"]["deletionTimestamp"])? - grace;
-                self.is_due(deleted + SHUTDOWN.min(grace))
-                    .then(|| Exit::new(143, ""))?
+                if !self.is_due(deleted + SHUTDOWN.min(grace)) {
+                    return None;
+                }
+                self.interrupt_container(pod);
+                Exit::new(143, "")
             }
             _ if pod.is_terminating() => Exit::new(137, ""),
             Run::Running { since } => self.run_container(pod, since)?,

@@ -53,8 +53,8 @@ mod watchdog;
 mod world;
 
 pub use comparison::{
-    BadImage, Cluster, Comparison, Counterexample, DefectKind, Image, Morning, Release, Rollback,
-    Verdict, compare, unattended,
+    BadImage, BusyEnd, BusyRun, Cluster, Comparison, Counterexample, DefectKind, Image, Morning,
+    Release, Rollback, Verdict, busy, compare, unattended,
 };
 pub use ending::{Ending, MachineEnding};
 pub use run::{Controllers, Process};
@@ -62,5 +62,5 @@ pub use scenario::Scenario;
 pub use search::{Finding, Judgment, SearchResult, in_parallel, search, shrink};
 pub use state::history::Violation;
 pub use state::processes::Controller;
-pub use table::{Coverage, configuration_table, random, rollback_table, table};
+pub use table::{Coverage, configuration_table, interruption_table, random, rollback_table, table};
 pub use transition::Transition;

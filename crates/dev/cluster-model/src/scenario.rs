@@ -20,7 +20,7 @@ use crate::time::Seconds;
 pub(crate) const NAMESPACE: &str = "ops";
 pub(crate) const OLD_IMAGE: &str = "example.com/kairos:v1";
 pub(crate) const NEW_IMAGE: &str = "example.com/kairos:v2";
-const NEXT_IMAGE: &str = "example.com/kairos:v3";
+pub(crate) const NEXT_IMAGE: &str = "example.com/kairos:v3";
 const LAST_IMAGE: &str = "example.com/kairos:v4";
 /// Name of the operation whose steps time the disturbances.
 pub(crate) const MAIN: &str = "main";
@@ -96,6 +96,8 @@ impl Shape {
 pub(crate) enum Operation {
     /// A NodeOp that passes through every step.
     Reboot,
+    /// Like `Reboot`, with a preflight that skips the nodes which have the change.
+    SkippingReboot,
     /// A NodeOpUpgrade that selects nodes by a label that it changes.
     Upgrade,
     /// A NodeOp that drains but does not reboot. By default, it stops at the first failure.
@@ -111,9 +113,10 @@ pub(crate) enum Operation {
     CarefulUpgrade,
     /// A NodeOpUpgrade after an earlier one has completed, which still exists.
     NextUpgrade,
-    /// A NodeOpUpgrade that arms the rollback watchdog, and stops at the first failure.
+    /// A NodeOpUpgrade that arms the rollback watchdog, stops at the first failure, and has
+    /// `rollbackOnFailure: false`.
     WatchedUpgrade,
-    /// Like `WatchedUpgrade`, with `rollbackOnFailure`.
+    /// Like `WatchedUpgrade`, with the default of `rollbackOnFailure`.
     RollbackUpgrade,
     /// Like `RollbackUpgrade`, on machines with Trusted Boot.
     TrustedUpgrade,
@@ -137,7 +140,7 @@ impl Operation {
     }
 
     pub(crate) fn reboots(self) -> bool {
-        matches!(self, Self::Reboot | Self::Configure) || self.is_upgrade()
+        matches!(self, Self::Reboot | Self::SkippingReboot | Self::Configure) || self.is_upgrade()
     }
 
     pub(crate) fn kind(self) -> Kind {
@@ -165,6 +168,10 @@ impl Operation {
                 "rebootTimeoutSeconds": 200, "maxFailures": 1, "minReadySeconds": 15,
                 "preflight": {"command": ["true"]}, "verify": {"command": ["true"]},
             }),
+            Self::SkippingReboot => json!({
+                "drainOptions": drain, "rebootOnSuccess": true, "rebootTimeoutSeconds": 200,
+                "preflight": {"command": ["has-change"]}, "verify": {"command": ["true"]},
+            }),
             Self::Configure => json!({
                 "drainOptions": drain, "rebootOnSuccess": true, "rebootTimeoutSeconds": 200,
                 "fallbackAfterSeconds": 300, "idempotent": true,
@@ -172,12 +179,15 @@ impl Operation {
             Self::Upgrade => json!({"image": NEW_IMAGE, "maxFailures": "34%"}),
             // A machine that fails later is back before the end of this soak.
             Self::CarefulUpgrade => {
-                json!({"image": NEW_IMAGE, "minReadySeconds": 40, "upgradeRecovery": true})
+                json!({
+                    "image": NEW_IMAGE, "minReadySeconds": 40, "upgradeRecovery": true,
+                    "rollbackOnFailure": false,
+                })
             }
-            Self::NextUpgrade => json!({"image": NEXT_IMAGE}),
-            Self::WatchedUpgrade => json!({"image": NEW_IMAGE}),
+            Self::NextUpgrade => json!({"image": NEXT_IMAGE, "rollbackOnFailure": false}),
+            Self::WatchedUpgrade => json!({"image": NEW_IMAGE, "rollbackOnFailure": false}),
             Self::RollbackUpgrade | Self::TrustedUpgrade => {
-                json!({"image": NEW_IMAGE, "rollbackOnFailure": true})
+                json!({"image": NEW_IMAGE})
             }
             // The operation waits for a deleted control-plane node as long as for a reboot.
             Self::Drain => json!({"drainOptions": drain, "rebootTimeoutSeconds": 200}),
@@ -513,7 +523,10 @@ fn parse_event(text: &str) -> Result<Event, String> {
     let [moment, delay, disturbance] = text.split(['+', ':']).collect::<Vec<_>>()[..] else {
         return Err(format!("{text} is no event"));
     };
-    let step = |name: &str| serde_json::from_value::<NodeStep>(json!(name)).ok();
+    let step = |name: &str| {
+        let step = serde_json::from_value(json!(name)).ok();
+        step.filter(|step: &NodeStep| *step != NodeStep::Unknown)
+    };
     let moment = match (step(moment), moment.strip_prefix("Rollback").and_then(step)) {
         (Some(step), _) => Moment::Step(step),
         (None, Some(step)) => Moment::Rollback(step),

@@ -43,7 +43,7 @@ const EARLIER: &str = "earlier";
 /// Name of the operation after a [`Disturbance::Rename`].
 const RENAMED: &str = "renamed";
 
-fn closed_window() -> Value {
+pub(crate) fn closed_window() -> Value {
     json!([{"schedule": "0 22 * * *", "duration": "1h"}])
 }
 

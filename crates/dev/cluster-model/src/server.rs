@@ -143,7 +143,12 @@ fn success() -> Reply {
 
 /// Lists the resources that health checks read, whatever the group.
 fn discovery(group_version: &str) -> Reply {
-    let resources = [("volumes", "Volume"), ("cephclusters", "CephCluster"), ("deployments", "Deployment"), ("instancemanagers", "InstanceManager"), ("virtualmachines", "VirtualMachine")].map(|(name, kind)| {
+    let kinds = [
+        ("volumes", "Volume"),
+        ("cephclusters", "CephCluster"),
+        ("deployments", "Deployment"),
+    ];
+    let resources = kinds.map(|(name, kind)| {
         json!({"name": name, "singularName": "", "kind": kind, "namespaced": true, "verbs": []})
     });
     let list = json!({"groupVersion": group_version, "resources": resources});

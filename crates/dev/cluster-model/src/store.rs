@@ -25,11 +25,11 @@ pub(crate) enum Kind {
     PersistentVolume,
     PersistentVolumeClaim,
     VolumeAttachment,
+    Service,
+    MutatingWebhookConfiguration,
     /// A Longhorn volume.
     Volume,
-    InstanceManager,
     CephCluster,
-    VirtualMachine,
     /// The resources of an API group, which a health check looks up.
     Discovery,
     /// Kinds of which the model has no objects. Events are accepted and dropped.
@@ -53,11 +53,11 @@ impl Kind {
             "persistentvolumes" => Self::PersistentVolume,
             "persistentvolumeclaims" => Self::PersistentVolumeClaim,
             "volumeattachments" => Self::VolumeAttachment,
+            "services" => Self::Service,
+            "mutatingwebhookconfigurations" => Self::MutatingWebhookConfiguration,
             "volumes" => Self::Volume,
             "cephclusters" => Self::CephCluster,
-            "instancemanagers" => Self::InstanceManager,
-            "virtualmachines" => Self::VirtualMachine,
-            "events" | "version" => Self::Empty,
+            "events" | "validatingwebhookconfigurations" | "version" => Self::Empty,
             other => panic!("the model does not serve {other}; add it to store::Kind"),
         }
     }

@@ -130,6 +130,73 @@ pub fn configuration_table(controllers: Controllers, coverage: Coverage) -> Vec<
     scenarios
 }
 
+/// Returns the table for what a user does to an operation that is changing a node: a deletion, a
+/// renaming or an edit of an upgrade with a watchdog, and the replacement of a NodeOp, at each step
+/// from the command on. With [`Coverage::Rotating`], the images and the shapes take turns, except
+/// for a deletion.
+pub fn interruption_table(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
+    use Disturbance as D;
+    use Role::{ControlPlane, Worker};
+    let mut scenarios = Vec::new();
+    let mut cells = BTreeMap::<String, Vec<Scenario>>::new();
+    let events = |base: &Scenario, disturbances: &[Disturbance]| {
+        let mut events = Vec::new();
+        for (moment, lasts) in steps(base, controllers, World::is_over) {
+            if matches!(moment, Moment::Step(step) if step.has_drained()) {
+                let delay = if lasts > MID_STEP { MID_STEP } else { 0 };
+                events.extend(disturbances.iter().map(|&disturbance| Event {
+                    moment,
+                    delay,
+                    disturbance,
+                }));
+            }
+        }
+        events
+    };
+    let interruptions = [
+        D::Delete,
+        D::RenameInClosedWindow,
+        D::ChangeImage,
+        D::AddPullSecret,
+        D::DeleteJob,
+    ];
+    for (shape, role, setting) in [
+        (Shape::Pair, Worker, Setting::Basic),
+        (Shape::Four, Worker, Setting::ImageStartsNoPod),
+        (Shape::Single, ControlPlane, Setting::ImageFailsVerification),
+    ] {
+        let base = Scenario::new(Operation::WatchedUpgrade, shape, role, setting);
+        for event in events(&base, &interruptions) {
+            if event.disturbance != D::Delete {
+                let key = format!("{:?}", (event.moment, event.disturbance));
+                cells.entry(key).or_default().push(base.with(&[event]));
+                continue;
+            }
+            scenarios.push(base.with(&[event]));
+            // As in a terminating namespace, no further Pod is created.
+            let quota = Event {
+                disturbance: D::ExceedQuota,
+                ..event
+            };
+            let key = format!("{:?}", (event.moment, quota.disturbance));
+            cells
+                .entry(key)
+                .or_default()
+                .push(base.with(&[quota, event]));
+        }
+    }
+    let base = Scenario::new(
+        Operation::SkippingReboot,
+        Shape::Four,
+        Worker,
+        Setting::Basic,
+    );
+    let replacements = events(&base, &[D::Recreate]);
+    scenarios.extend(replacements.into_iter().map(|event| base.with(&[event])));
+    scenarios.extend(choose(cells, coverage));
+    scenarios
+}
+
 fn is_routine_in_rollback(disturbance: Disturbance) -> bool {
     use Disturbance as D;
     matches!(
@@ -213,7 +280,9 @@ fn disturbed_basics(controllers: Controllers, coverage: Coverage) -> Vec<Scenari
             cells.entry(key).or_default().push(base.with(&[event]));
         }
     }
-    for step in <NodeStep as strum::VariantNames>::VARIANTS {
+    // Only a newer version of the controller leaves a node in an unknown step.
+    let steps = <NodeStep as strum::VariantNames>::VARIANTS.iter();
+    for step in steps.filter(|step| **step != NodeStep::Unknown.name()) {
         let is_reached = cells.values().any(|cell| {
             matches!(cell[0].events[0].moment, Moment::Step(found) if <&str>::from(found) == *step)
         });

@@ -224,9 +224,12 @@ impl World {
                 self.restore_configuration(name, Marker::Restored);
                 return ControlFlow::Break(());
             }
-            Action::Retire(_) => {
+            Action::Retire(reason) => {
                 // Nothing would clear the precaution later.
                 let has_precaution = watchdog.fallback_owner == Some(FallbackOwner::Watchdog);
+                if reason == Reason::Verified {
+                    self.check_kept_image(name);
+                }
                 let machine = self.machine(name);
                 machine.watchdog = None;
                 if has_precaution {

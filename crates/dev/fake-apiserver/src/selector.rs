@@ -17,7 +17,7 @@ pub(crate) fn is_collection(path: &str) -> bool {
 }
 
 /// Returns `true` if the object at this path is in the request's collection, and matches its
-/// selectors. They may have the terms `KEY=VALUE` and `KEY`.
+/// selectors. They may have the terms `KEY=VALUE`, `KEY!=VALUE` and `KEY`.
 pub(crate) fn selects(call: &Call, path: &str, object: &Value) -> bool {
     let (collection, _) = path.rsplit_once('/').unwrap();
     let is_across_namespaces = !call.path.contains("/namespaces/")
@@ -34,7 +34,10 @@ fn matches<'a>(selector: Option<String>, value_of: impl Fn(&str) -> &'a Value) -
         .unwrap_or_default()
         .split_terminator(',')
         .all(|term| match term.split_once('=') {
-            Some((key, value)) => value_of(key) == value,
+            Some((key, value)) => match key.strip_suffix('!') {
+                Some(key) => value_of(key) != value,
+                None => value_of(key) == value,
+            },
             None => !value_of(term).is_null(),
         })
 }

@@ -3,6 +3,7 @@
 use crate::kubelet::Probe;
 use crate::scenario::NEW_IMAGE;
 use crate::state::app::{BrokenPods, Function, Harm, Replica, Startup, Storage};
+use crate::state::machine::Role;
 use crate::state::pod::{CrashLoop, Exit, LostRun, PodState, Run};
 use crate::time::Seconds;
 use crate::world::World;
@@ -31,6 +32,9 @@ impl World {
     pub(crate) fn harm_on(&self, replica: Replica, node: &str) -> Option<Harm> {
         self.apps.all[replica.app].harm.filter(|harm| match harm {
             Harm::BadTemplate => replica.revision == 1,
+            Harm::BadControlPlane => self.machines.values().any(|machine| {
+                machine.role == Role::ControlPlane && machine.booted.image == NEW_IMAGE
+            }),
             Harm::Crash | Harm::LateCrash | Harm::BrieflyReady | Harm::NoMount | Harm::NoDevice => {
                 self.machines[node].booted.image == NEW_IMAGE
             }
@@ -73,8 +77,11 @@ impl World {
                 _ => Probe::Ready,
             };
         }
+        let scale = &self.apps.scales[replica.app];
+        let has_outage = replica.ordinal == 0 && !self.is_due(scale.outage_end);
         let duration = match app.startup {
-            _ if harm.is_some() => return broken,
+            _ if harm.is_some() || has_outage => return broken,
+            _ if scale.broken_revision == Some(replica.revision) => return broken,
             _ if replica.revision > 0 && app.has_broken_update() => return broken,
             Startup::Never => return broken,
             // The initial Pods started long before the scenario, so they need no startup time.

@@ -166,6 +166,27 @@ pub(super) fn volumes(app: &App) -> Vec<(Kind, Value)> {
     objects
 }
 
+/// Returns the objects that register an application as an admission webhook, if it is one.
+pub(super) fn webhook(app: &App) -> Vec<(Kind, Value)> {
+    if app.function != Function::Webhook {
+        return Vec::new();
+    }
+    let mut service = object("v1", Kind::Service, app.namespace, &app.name);
+    service["spec"] = json!({"selector": {"app": app.name}, "ports": [{"port": 443}]});
+    let configuration = json!({
+        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration",
+        "metadata": {"name": app.name},
+        "webhooks": [{
+            "name": "policy.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
+            "clientConfig": {"service": {"namespace": app.namespace, "name": app.name}},
+        }],
+    });
+    vec![
+        (Kind::Service, service),
+        (Kind::MutatingWebhookConfiguration, configuration),
+    ]
+}
+
 pub(super) fn attachment(volume: &str, node: &str) -> Value {
     json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "VolumeAttachment", "metadata": {"name": volume},

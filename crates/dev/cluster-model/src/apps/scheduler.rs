@@ -6,10 +6,15 @@ use serde_json::json;
 
 use super::{Member, objects, tolerates_cordon};
 use crate::machines::{is_cordoned, is_ready};
+use crate::scenario::NEW_IMAGE;
 use crate::state::app::{Harm, Placement, Replica, Storage};
+use crate::state::machine::Power;
 use crate::state::pod::Run;
 use crate::store::{Kind, Object};
 use crate::world::{Actor, World};
+
+/// The scheduler's reason for a node that has no room for a further large Pod.
+const NO_ROOM: &str = "Insufficient cpu";
 
 impl World {
     /// Binds each pending Pod to a node, or says in its status why none fits.
@@ -30,6 +35,7 @@ impl World {
                 self.patch(Kind::Pod, name, &binding, Actor::Kubernetes);
                 continue;
             }
+            self.preempt_for(member);
             let message = self.explain_pending(member);
             if member.pod["status"]["conditions"][0]["message"] != message {
                 let patch = json!({"status": {"conditions": [{
@@ -37,6 +43,59 @@ impl World {
                     "message": message,
                 }]}});
                 self.patch(Kind::Pod, member.pod.name(), &patch, Actor::Kubernetes);
+            }
+        }
+    }
+
+    /// Makes room for a Pod with a high priority, unless a large Pod is terminating already.
+    /// <https://kubernetes.io/docs/concepts/scheduling-eviction/pod-priority-preemption/>
+    fn preempt_for(&mut self, member: &Member) {
+        if !self.apps.all[member.replica.app].preempts {
+            return;
+        }
+        let lacks_only_room = |node: &str| {
+            self.node(node)
+                .is_some_and(|node| self.rejection(member, &node) == Some(NO_ROOM))
+        };
+        let victims: Vec<Member> = (0..self.apps.all.len())
+            .filter(|&app| {
+                self.apps.all[app].placement == Placement::Large && !self.apps.all[app].preempts
+            })
+            .flat_map(|app| self.members(app))
+            .filter(|victim| !victim.is_finished() && lacks_only_room(victim.node()))
+            .collect();
+        if let Some(victim) = victims.last()
+            && victims.iter().all(Member::is_active)
+        {
+            self.log(format!(
+                "{} preempts {}",
+                member.pod.name(),
+                victim.pod.name()
+            ));
+            self.discard(Kind::Pod, victim.pod.name());
+        }
+    }
+
+    /// Lets each running kubelet report its device, if the bad image loses one.
+    pub(super) fn report_devices(&mut self) {
+        if !self
+            .apps
+            .all
+            .iter()
+            .any(|app| app.harm == Some(Harm::NoDevice))
+        {
+            return;
+        }
+        for node in self.machine_names() {
+            let machine = &self.machines[&node];
+            if machine.power == Power::On {
+                let count = if machine.booted.image == NEW_IMAGE {
+                    "0"
+                } else {
+                    "1"
+                };
+                let patch = json!({"status": {"allocatable": {"example.com/device": count}}});
+                self.patch(Kind::Node, &node, &patch, Actor::Kubernetes);
             }
         }
     }
@@ -66,6 +125,7 @@ impl World {
     pub(crate) fn can_run_on(&self, pod: &Object, node: &str) -> bool {
         self.pods[pod.name()].pin.is_none_or(|pin| pin == node)
             && (!self.machines[node].is_tainted || pod["spec"]["tolerations"].is_array())
+            && (!self.apps.tainted_by_hand.contains(node) || tolerates_cordon(pod))
     }
 
     /// Returns the scheduler's message for a Pod that fits no node.
@@ -120,7 +180,7 @@ impl World {
             Placement::Large
                 if self.replicas_on(name).filter(is_large).count() >= self.apps.capacity =>
             {
-                "Insufficient cpu"
+                NO_ROOM
             }
             Placement::Oversized if !app.nodes.contains(&name) => "Insufficient memory",
             _ => return None,

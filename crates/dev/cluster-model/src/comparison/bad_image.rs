@@ -14,9 +14,8 @@ use crate::run::{Controllers, run_until};
 use crate::scenario::{MAIN, OLD_IMAGE, Operation};
 use crate::state::app::Function;
 use crate::state::history::track;
-use crate::store::Kind;
 use crate::time::{FIRST_OPERATION, Seconds};
-use crate::world::{Actor, World};
+use crate::world::World;
 
 /// How long the controller reuses the result of a health check.
 const HEALTH_CACHE: Seconds = 15;
@@ -70,9 +69,6 @@ pub struct BadImage {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     BadImage,
-    /// The fix is installed only on the nodes that run the bad image. This is the workaround for
-    /// [`KnownLimitation::LostDevice`].
-    FixOfUpgradedNodes,
     Fix,
 }
 
@@ -100,15 +96,10 @@ pub(super) fn run(
             (Stage::BadImage, _) => {
                 spread.check_failed_nodes(world, good_image_completes);
                 if good_image_completes {
-                    stage = world.request_fix(cluster);
+                    world.request_fix(cluster);
+                    stage = Stage::Fix;
                     return false;
                 }
-            }
-            (Stage::FixOfUpgradedNodes, End::Completed) => {
-                world.log("* the administrator selects all nodes");
-                world.edit_spec(&json!({"nodeSelector": null}));
-                stage = Stage::Fix;
-                return false;
             }
             (Stage::Fix, End::Completed) => {
                 if let Some(&app) = Damage::observe(world, &Damage::default()).apps.first() {
@@ -118,7 +109,7 @@ pub(super) fn run(
             (_, end) => {
                 let class = format!("G6 fix-{}", end.name());
                 world.report(
-                    world.limitation_blocking_fix(cluster),
+                    world.limitation_blocking_fix(),
                     &class,
                     &world.upgrade_message(),
                 );
@@ -348,10 +339,9 @@ impl Spread {
             }
         }
         // A drain is allowed to time out if the upgrade does not complete with a good image either,
-        // if an upgraded node has failed, or if Pods lack their device.
-        let may_be_blocked = !good_image_completes
-            || failed.keys().any(|node| world.machines[node].boot > 1)
-            || self.result.kind == DefectKind::LostDevice;
+        // or if an upgraded node has failed.
+        let may_be_blocked =
+            !good_image_completes || failed.keys().any(|node| world.machines[node].boot > 1);
         for (node, reason) in &failed {
             if world.machines[node].boot == 1 && (reason == "WorkloadsNotReady" || !may_be_blocked)
             {
@@ -371,7 +361,7 @@ impl Spread {
     fn limit(&self, world: &World, index: usize) -> Option<KnownLimitation> {
         let app = &world.apps.all[index];
         if app.function == Function::Addon {
-            (app.change_delay > 0).then_some(KnownLimitation::BrokenAddon)
+            None
         } else if app.function == Function::Webhook
             && world
                 .failed_nodes()
@@ -379,8 +369,6 @@ impl Spread {
                 .any(|reason| reason == "PodRejected")
         {
             Some(KnownLimitation::BrokenWebhook)
-        } else if world.has_failing_pods(index) {
-            Some(KnownLimitation::FailedPods)
         } else {
             let is_rolled = self.degraded_by_rollout.contains(&index)
                 || self.damage.only_rolled.contains(&index);
@@ -403,7 +391,7 @@ impl Spread {
 }
 
 impl World {
-    fn request_fix(&mut self, cluster: &Cluster) -> Stage {
+    fn request_fix(&mut self, cluster: &Cluster) {
         let mut spec = match cluster.fix {
             Fix::NewerImage => json!({"image": Operation::Upgrade.newer_image()}),
             Fix::PreviousImage => json!({"image": OLD_IMAGE, "allow": ["Downgrade"]}),
@@ -413,21 +401,9 @@ impl World {
         if self.apps.all.iter().any(|app| app.has_health_check) {
             spec["healthChecks"] = json!(null);
         }
-        let mut stage = Stage::Fix;
-        if cluster.remedies.contains(&KnownLimitation::LostDevice) {
-            stage = Stage::FixOfUpgradedNodes;
-            spec["nodeSelector"] = json!({"matchLabels": {"pool": "upgraded"}});
-            let patch = json!({"metadata": {"labels": {"pool": "upgraded"}}});
-            for node in cluster.nodes() {
-                if self.runs_bad_image(node) {
-                    self.patch(Kind::Node, node, &patch, Actor::Administrator);
-                }
-            }
-        }
         self.log(format!("* the administrator sets {spec}"));
         self.edit_spec(&spec);
         self.request_fault = cluster.fault;
-        stage
     }
 
     fn describe_missing_pods(&self, app: usize) -> String {

@@ -123,6 +123,10 @@ pub(super) enum Defect {
     BreaksVolumes,
     /// The applications of the first catalog entry crash on the image.
     BreaksFirstEntry,
+    /// They crash on every node while a control-plane node runs the image.
+    ///
+    /// <https://github.com/k3s-io/k3s/issues/9223>
+    BreaksFirstEntryEverywhere,
     /// They have no readiness probe, and crash only after half a minute.
     ///
     /// <https://github.com/k3s-io/k3s/issues/1626>
@@ -150,6 +154,7 @@ impl Defect {
         match self {
             Self::BreaksVolumes if has_network_volume => Some(Harm::NoMount),
             Self::BreaksFirstEntry if entry == 0 => Some(Harm::Crash),
+            Self::BreaksFirstEntryEverywhere if entry == 0 => Some(Harm::BadControlPlane),
             Self::CrashesFirstEntryLate if entry == 0 => Some(Harm::LateCrash),
             Self::LosesDevice if entry == 0 => Some(Harm::NoDevice),
             Self::BreaksAddon | Self::BreaksLateAddon if app.name == "coredns" => {

@@ -11,7 +11,7 @@ use super::upgrade::End;
 use crate::machines::claimant;
 use crate::run::{Controllers, run_until};
 use crate::scenario::MAIN;
-use crate::state::app::{App, Function, Placement, Startup, Update};
+use crate::state::app::{App, Function, Placement, Startup, Storage, Update};
 use crate::state::history::{entries, has_failed};
 use crate::state::pod::Run;
 use crate::store::{Kind, text};
@@ -103,12 +103,16 @@ impl World {
             .any(|ready_at| self.now < ready_at + REACTION_TIME)
     }
 
-    /// Checks that a stuck rollout keeps its last serving Pod, which would come back broken. That
-    /// is not promised if it has started with only one, or has no room.
+    /// Checks that a stuck rollout keeps its last serving Pod, which would come back broken. If
+    /// Longhorn waits for its volume, that is not promised if it has started with only one, or has
+    /// no room.
     fn check_stuck_rollouts(&mut self) {
         let emptied = self.apps.evictions.iter().find_map(|eviction| {
             let app = &self.apps.all[eviction.app];
-            let is_promised = app.nodes.len() > 2 && eviction.unscheduled == 0;
+            let is_volume_awaited =
+                app.storage == Some(Storage::Attached) && self.apps.longhorn_copies.is_some();
+            let is_promised =
+                !is_volume_awaited || app.nodes.len() > 2 && eviction.unscheduled == 0;
             let is_last = eviction.serving_here + eviction.serving_elsewhere == 1;
             (app.update == Some(Update::Stuck) && is_promised && is_last).then_some(&app.name)
         });

@@ -2,7 +2,7 @@
 
 use super::cluster::Cluster;
 use super::remedy::KnownLimitation;
-use crate::state::app::{App, Function, Harm, Storage, Update};
+use crate::state::app::{App, Function, Storage, Update};
 use crate::world::World;
 
 impl Cluster {
@@ -77,35 +77,20 @@ impl World {
     }
 
     /// Returns the known limitation that may have blocked the upgrade to the fixed image.
-    pub(super) fn limitation_blocking_fix(&self, cluster: &Cluster) -> Option<KnownLimitation> {
+    pub(super) fn limitation_blocking_fix(&self) -> Option<KnownLimitation> {
         (0..self.apps.all.len())
-            .find_map(|app| self.limit_of_repair(app, cluster))
+            .find_map(|app| self.limit_of_repair(app))
             .or_else(|| self.limitation_blocking_progress())
     }
 
-    fn limit_of_repair(&self, index: usize, cluster: &Cluster) -> Option<KnownLimitation> {
+    fn limit_of_repair(&self, index: usize) -> Option<KnownLimitation> {
         let app = &self.apps.all[index];
-        if app.harm? == Harm::NoDevice
-            && app.pdb.is_some()
-            && cluster.concurrency.is_some()
-            && self
-                .machines
-                .keys()
-                .any(|node| self.has_drain_timed_out(node))
-        {
-            return Some(KnownLimitation::LostDevice);
-        }
         let broken = self.broken_members(index);
         let is_held = broken.iter().any(|member| {
             self.has_drain_timed_out(member.node()) && !self.pdb_allows_eviction(&member.pod)
         });
         if broken.is_empty() {
             None
-        } else if self.has_failing_pods(index) {
-            // No node has failed because of these Pods, so a health check blocks the fix too.
-            self.failed_nodes()
-                .is_empty()
-                .then_some(KnownLimitation::FailedPods)
         } else if is_held
             && self.apps.longhorn_copies.is_some()
             && app.storage == Some(Storage::Attached)

@@ -12,8 +12,6 @@ use crate::state::app::{App, Change, Function, Owner, Placement, UnhealthyPods, 
 )]
 #[strum(serialize_all = "kebab-case")]
 pub(super) enum KnownLimitation {
-    /// A broken addon rolls out after the soak of the first control-plane node.
-    BrokenAddon,
     /// The image breaks every replica of a webhook that has to admit the Pods of the fix.
     BrokenWebhook,
     /// The broken Pods come from their user's rollout.
@@ -23,10 +21,6 @@ pub(super) enum KnownLimitation {
     /// A node has two of three Postgres instances with local volumes, and their PDBs never allow
     /// two disruptions.
     CrowdedPostgres,
-    /// The broken Pods end `Failed`, like Pods whose work has failed for another reason.
-    FailedPods,
-    /// A drain cannot tell a lost device from a full cluster, so no node is marked for repair.
-    LostDevice,
     /// A drain spares a single replica only if it meets the second Pod of a rolling update.
     SingleReplica,
     /// The shutdown of the only node ends the Pods of a stuck rollout, and they come back broken.
@@ -52,12 +46,8 @@ impl KnownLimitation {
     /// taint.
     pub(super) fn apply_workaround(self, app: &mut App, hosts: &[&'static str]) {
         match self {
-            Self::BrokenAddon | Self::ConcurrentRollout => {
+            Self::ConcurrentRollout => {
                 app.has_health_check |= app.owner == Owner::Deployment && app.harm.is_some();
-            }
-            Self::FailedPods => {
-                app.has_health_check |=
-                    matches!(app.owner, Owner::NodeProcess(_) | Owner::VirtualMachine(_));
             }
             Self::CrowdedClients if app.function == Function::Client => spread(app, hosts),
             Self::CrowdedPostgres if app.function == Function::Postgres => spread(app, hosts),

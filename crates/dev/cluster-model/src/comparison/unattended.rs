@@ -11,7 +11,7 @@ use super::remedy::KnownLimitation;
 use super::upgrade::End;
 use crate::machines::claimant;
 use crate::run::{Controllers, run_until};
-use crate::scenario::{MAIN, NAMESPACE, OLD_IMAGE};
+use crate::scenario::{MAIN, NAMESPACE, NEW_IMAGE, NEXT_IMAGE, OLD_IMAGE};
 use crate::state::history::{entries, has_failed};
 use crate::store::{Kind, items, text};
 use crate::time::{FIRST_OPERATION, Seconds};
@@ -25,10 +25,10 @@ const VERIFY_TIMEOUT: Seconds = 300;
 /// The value of `spec.rollbackOnFailure`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rollback {
-    /// Only the watchdog undoes anything.
+    /// The field is false, so only the watchdog undoes anything.
     Off,
-    /// Failed nodes are rolled back.
-    OnFailure,
+    /// The field is not set.
+    Default,
 }
 
 /// The image of an unattended upgrade.
@@ -38,6 +38,8 @@ pub enum Release {
     Good,
     /// An image with the cluster's own defect.
     Defective,
+    /// The same image, and in the morning the release that fixes it.
+    Fixed,
     /// An image on which no Pod starts, including those of the operator.
     StartsNoPod,
     /// An image on which no Pod reaches the API server, including those of the operator.
@@ -64,6 +66,14 @@ pub struct Morning {
     pub is_held_by_pdb: bool,
     /// Whether there are such nodes, and a broken admission webhook rejects the operator's Pods.
     pub is_held_by_webhook: bool,
+    /// The failed nodes that a rollback has returned to their previous image.
+    pub rolled_back: Vec<String>,
+    /// The completed nodes that a rollback has disrupted.
+    pub followers: Vec<String>,
+    /// The nodes that would fall back to the first release.
+    pub falling_back_to_release: Vec<String>,
+    /// The last message of the upgrade.
+    pub message: String,
     /// The highest number of reboots of any machine.
     pub max_reboots: u32,
     /// The classes of all violated guarantees. An upgrade that never finishes is one too.
@@ -90,16 +100,18 @@ pub fn unattended(
 ) -> Morning {
     let defect = match release {
         Release::Good => None,
-        Release::Defective => cluster.defect,
+        Release::Defective | Release::Fixed => cluster.defect,
         Release::StartsNoPod => Some(Defect::StartsNoPod),
         Release::CutsOffApi => Some(Defect::CutsOffApi),
     };
     let world = cluster.world(defect);
     let kind = DefectKind::from_world(&world, defect);
-    let spec = json!({
-        "rollbackOnFailure": rollback == Rollback::OnFailure,
-        "fallbackAfterSeconds": FALLBACK_AFTER, "verifyTimeoutSeconds": VERIFY_TIMEOUT,
-    });
+    let mut spec =
+        json!({"fallbackAfterSeconds": FALLBACK_AFTER, "verifyTimeoutSeconds": VERIFY_TIMEOUT});
+    if rollback == Rollback::Off {
+        spec["rollbackOnFailure"] = json!(false);
+    }
+    let mut awaits_fix = release == Release::Fixed;
     let mut short_at_failure = None;
     // The uncordon after a failed rollback can open the PDB that has blocked its drain.
     let mut was_drain_denied = BTreeMap::new();
@@ -118,7 +130,13 @@ pub fn unattended(
             let is_denied = world.pdb_forbids_drain(&node);
             was_drain_denied.insert(node, is_denied);
         }
-        world.now.is_multiple_of(5) && world.is_morning(cluster)
+        let is_morning = world.now.is_multiple_of(5) && world.is_morning(cluster);
+        if is_morning && std::mem::take(&mut awaits_fix) {
+            world.log("* the next release follows");
+            world.edit_spec(&json!({"image": NEXT_IMAGE}));
+            return false;
+        }
+        is_morning
     });
     let mut world = world.lock();
     let end = world.upgrade_result(cluster);
@@ -132,6 +150,7 @@ pub fn unattended(
         let message = world.upgrade_message();
         world.violate("G6 unattended-stuck", message);
     }
+    world.check_broken_nodes_have_followed();
     let short = world.apps_with_missing_pods();
     let names = |is_included: &dyn Fn(usize) -> bool| {
         short
@@ -148,8 +167,26 @@ pub fn unattended(
         .collect();
     let is_denied =
         |node: &String| was_drain_denied.get(node) == Some(&true) || world.pdb_forbids_drain(node);
+    let followers = &world.history.evidence.followers;
     Morning {
         kind,
+        rolled_back: world
+            .history
+            .operations
+            .values()
+            .filter(|record| record.is_rollback)
+            .flat_map(|record| &record.work)
+            .filter(|(node, work)| work.is_verified && !followers.contains(*node))
+            .map(|(node, _)| node.clone())
+            .collect(),
+        followers: followers.iter().cloned().collect(),
+        falling_back_to_release: world
+            .machines
+            .iter()
+            .filter(|(_, machine)| machine.passive.image == NEW_IMAGE)
+            .map(|(name, _)| name.clone())
+            .collect(),
+        message: world.upgrade_message(),
         has_completed: end == Some(End::Completed),
         short: names(&|_| true),
         down: names(&|app| world.serving_replicas(app) == 0),

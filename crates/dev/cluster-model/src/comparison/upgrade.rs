@@ -69,8 +69,9 @@ fn manifest(cluster: &Cluster, apps: &[App]) -> Value {
 
 impl World {
     /// Creates the upgrade when it is due, and makes sure that the cluster's request fault occurs.
+    /// A rollback would remove the damage that the comparison judges, and that a fix has to pass.
     pub(super) fn request_upgrade(&mut self, cluster: &Cluster) {
-        self.request_upgrade_with(cluster, &json!({}));
+        self.request_upgrade_with(cluster, &json!({"rollbackOnFailure": false}));
     }
 
     /// Like [`Self::request_upgrade`], with further fields in the spec.

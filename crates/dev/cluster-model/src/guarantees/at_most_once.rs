@@ -23,7 +23,11 @@ impl World {
         if work.reboots > 1 {
             self.violate("G1 second-reboot", format!("{node} is rebooted again"));
         }
-        if !work.command_succeeded {
+        let changes = &self.machines[node].configuration;
+        let boots_earlier_change = work.jobs == 0
+            && self.has_earlier_change(operation, node)
+            && changes.booted != changes.on_disk;
+        if !work.command_succeeded && !boots_earlier_change {
             self.violate("G1 reboot-without-success", "its command has not succeeded");
         }
         let is_claimed = self

@@ -25,6 +25,9 @@ impl World {
                 record.uncordoned_by_hand_at = Some(self.now);
                 record.failed_images.clear();
             }
+            if new.is_none() {
+                self.note_uncordon_by_hand(name);
+            }
             return;
         }
         let verb = if new.is_some() {
@@ -150,7 +153,7 @@ impl World {
         let awaits_dead_machine = self.history.has_user_deletion
             && self.history.nodes[name].has_announced_fallback
             && self.machines[name].power == Power::Dead;
-        if !is_named && !awaits_dead_machine {
+        if !is_named && !awaits_dead_machine && !self.awaits_unresolved_image(name) {
             let explanation = format!("{name} stays cordoned, and no status says so");
             self.violate("G4 cordon-not-named", explanation);
         } else if is_only_place {

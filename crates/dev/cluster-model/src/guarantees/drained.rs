@@ -5,7 +5,7 @@ use api_types::nodeop::DrainOptions;
 use crate::apps::tolerates_cordon;
 use crate::disturbance::SHORT_OUTAGE;
 use crate::machines::{claimant, is_cordoned, is_ready};
-use crate::state::app::Placement;
+use crate::state::app::{App, Function, Owner, Placement, Storage};
 use crate::state::history::{Action, track};
 use crate::state::machine::Power;
 use crate::state::pod::Purpose;
@@ -16,7 +16,19 @@ use crate::world::World;
 /// Returns `true` if the drain options forbid evicting the Pod.
 fn is_protected(pod: &Object, options: &DrainOptions) -> bool {
     let has_empty_dir = pod["spec"]["volumes"][0]["emptyDir"].is_object();
-    pod.owner().is_null() && !options.force || has_empty_dir && !options.delete_empty_dir_data
+    pod.owner().is_null() && !options.force
+        || has_empty_dir && options.delete_empty_dir_data == Some(false)
+}
+
+/// Returns `true` if an application with this number of replicas has its data in an emptyDir, and
+/// the user has not said what becomes of it.
+fn has_local_data(app: &App, replicas: usize, options: &DrainOptions) -> bool {
+    let is_unique =
+        app.owner == Owner::StatefulSet || app.owner == Owner::Deployment && replicas == 1;
+    app.storage == Some(Storage::EmptyDir)
+        && is_unique
+        && app.function != Function::Webhook
+        && options.delete_empty_dir_data.is_none()
 }
 
 impl World {
@@ -71,11 +83,25 @@ impl World {
         }
         // If an edit has enabled the drain in this very second, it may have come between the
         // controller's last check and its action. No drain is expected then.
-        record
+        let mut options = record
             .spec
             .drain_options
             .clone()
-            .filter(|options| options.enabled && record.drain_enabled_at != Some(self.now))
+            .filter(|options| options.enabled && record.drain_enabled_at != Some(self.now))?;
+        if !record.is_upgrade() && !record.is_rollback {
+            options.delete_empty_dir_data.get_or_insert(false);
+        }
+        Some(options)
+    }
+
+    /// Returns `true` if the replacement of a Pod would lack its data, or get a template that no
+    /// serving Pod has tried.
+    fn needs_node(&self, pod: &Object, options: &DrainOptions) -> bool {
+        self.pods[pod.name()].replica.is_some_and(|replica| {
+            let app = &self.apps.all[replica.app];
+            has_local_data(app, self.apps.scales[replica.app].replicas, options)
+                || app.update.is_some() && pod.is_ready() && self.serving_replicas(replica.app) <= 1
+        })
     }
 
     pub(super) fn check_drained(&mut self, action: Action, operation: &str, node: &str) {
@@ -119,7 +145,8 @@ impl World {
                 continue;
             }
             let is_held_in_vain = !pod.is_ready() && !self.pdb_allows_eviction(&pod);
-            if reboots && (is_held_in_vain || !self.fits_elsewhere(&pod, node)) {
+            let cannot_move = !self.fits_elsewhere(&pod, node) || self.needs_node(&pod, &options);
+            if reboots && (is_held_in_vain || cannot_move) {
                 kept.push(pod.name().to_owned());
                 continue;
             }
@@ -166,7 +193,11 @@ impl World {
         let options = node
             .as_ref()
             .and_then(|node| self.drain_options(claimant(node)?, node.name()));
-        let is_forbidden = options.is_some_and(|options| is_protected(pod, &options));
+        let app = self.app_of(&self.pods[pod.name()]);
+        let is_forbidden = options.is_some_and(|options| {
+            is_protected(pod, &options)
+                || app.is_some_and(|app| has_local_data(app, app.nodes.len(), &options))
+        });
         let is_unmanaged = pod.owner().is_null() || pod.owner()["kind"] == "DaemonSet";
         if is_forbidden || is_unmanaged || self.pods[pod.name()].purpose != Purpose::Workload {
             self.violate("G2 forbidden-eviction", format!("{} must stay", pod.name()));

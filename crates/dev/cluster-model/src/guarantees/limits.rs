@@ -225,6 +225,16 @@ impl World {
     /// Checks that a finished operation has left out no node without a reason.
     pub(super) fn check_nothing_left_out(&mut self, operation: &str) {
         let record = &self.history.operations[operation];
+        if record.object["status"]["rollout"]["degradation"].is_string() {
+            // The model's own Pods have to confirm the reason for such a stop.
+            if self.apps_with_missing_pods().is_empty() && self.is_storage_healthy() {
+                self.violate(
+                    "G5 stopped-early",
+                    "it has stopped, and all workloads are whole",
+                );
+            }
+            return;
+        }
         let control_plane_failed = entries(&record.object).any(|(node, entry)| {
             entry["phase"] == "Failed" && self.machines[node].role == Role::ControlPlane
         });

@@ -103,6 +103,8 @@ impl World {
         }
         self.check_leftovers();
         self.check_pending_images();
+        self.check_next_boots_are_guarded();
+        self.check_late_fallbacks_are_shown();
         self.check_returns_are_shown();
         self.check_bad_changes_are_undone();
         self.check_waits_were_needed();
@@ -242,13 +244,16 @@ impl World {
             }
         } else if reason == "Skipped" {
             self.check_skip(operation, node);
+            self.check_earlier_change_is_verified(operation, node);
         } else if entry["phase"] == "Completed" {
             let has_rebooted = self.machines[node].boot > work.boot;
             let is_done = work.command_succeeded && (has_rebooted || !record.reboots());
             // An upgrade may verify a node that an earlier NodeOp has written.
             let only_verifies = record.is_upgrade() && record.reboots() && work.jobs == 0;
             let reboots = record.reboots();
-            if !is_done && !only_verifies {
+            if work.jobs == 0 && self.has_earlier_change(operation, node) {
+                self.check_earlier_change_is_verified(operation, node);
+            } else if !is_done && !only_verifies {
                 let explanation = format!("the work on {node} was not done");
                 self.violate("G6 false-success", explanation);
             }

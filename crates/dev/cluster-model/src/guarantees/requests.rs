@@ -199,6 +199,7 @@ impl World {
         let request = self.history.operations[operation].request.clone();
         let record = self.history.node(node);
         record.claimed_for = Some(request);
+        record.claimed_at = now;
         record.uncordoned_by_hand_at = None;
         let attempt = self.history.attempt(operation, node);
         attempt.claimed_at = now;
@@ -223,7 +224,11 @@ impl World {
                 boot_id: machine.boot_id(),
                 version: machine.booted.version().to_owned(),
             });
-            self.history.node(node).image.was_verified = true;
+            let record = self.history.node(node);
+            record.image.was_verified |= machine
+                .last_upgrade
+                .is_none_or(|last| last.boot < machine.boot);
+            record.verified_changes.extend(machine.configuration.booted);
             self.permit_uncordon(node);
         }
     }

@@ -2,7 +2,6 @@
 
 use crate::machines::{claimant, is_cordoned};
 use crate::scenario::MAIN;
-use crate::setting::Setting;
 use crate::state::history::{Action, Cordon, ImageRecord, entries};
 use crate::state::machine::{Power, Subject, System};
 use crate::state::request::NodeResult;
@@ -29,13 +28,10 @@ impl World {
         let has_upgrade = !self.store.list(Kind::NodeOpUpgrade).is_empty();
         let deleted_at = self.history.requests[MAIN].deleted_at;
         let is_announced = self.history.nodes[name].has_announced_fallback;
-        let has_no_other_way = self.suffers_from(name, Setting::ImageStartsNoPod);
+        // A deletion accepts no image.
+        let is_verified = self.history.nodes[name].image.was_verified;
         // The cordon of a deleted upgrade stays for a minute, in case it is created again.
-        if !has_upgrade
-            && !is_announced
-            && !has_no_other_way
-            && is_known(deleted_at.map(|at| at + 60))
-        {
+        if !has_upgrade && !is_announced && is_verified && is_known(deleted_at.map(|at| at + 60)) {
             let explanation = format!("{name} falls back, although its upgrade is gone");
             self.violate("G12 fallback-without-upgrade", explanation);
         } else if is_serving && is_known(self.history.nodes[name].uncordoned_by_hand_at) {
@@ -138,7 +134,8 @@ impl World {
         }
     }
 
-    /// Checks that a rollback disrupts only a node that has failed, and only if the user asks.
+    /// Checks that a rollback disrupts only a node that has failed or has to follow, and only if
+    /// the spec allows that.
     pub(super) fn check_rollback_action(&mut self, action: Action, operation: &str, node: &str) {
         // An administrator may roll back any node.
         if !self.history.operations[operation].is_upgrade() {
@@ -158,13 +155,25 @@ impl World {
             Some(NodeResult::Succeeded { .. }) | None => false,
         };
         let created_at = self.history.operations[operation].created_at;
+        // The default does not apply to an upgrade that has failed already.
+        let had_failed = request.end.is_some_and(|end| {
+            !end.is_success && (request.renewed_at..created_at).contains(&end.at)
+        });
         let is_requested = request
             .specs_since(created_at.saturating_sub(60))
-            .any(|spec| spec["rollbackOnFailure"] == true);
+            .any(|spec| {
+                let stops_at_once = spec["stopOnFailure"] != false
+                    && (spec["maxFailures"].is_null() || spec["maxFailures"] == 0);
+                let default = stops_at_once && !had_failed;
+                spec["rollbackOnFailure"].as_bool().unwrap_or(default)
+            });
+        let has_completed = request.has_succeeded_on(node);
         if !is_requested {
             self.violate("G12 unrequested-rollback", format!("{node} is disrupted"));
         }
-        if !has_failed_after_command {
+        if has_completed {
+            self.check_completed_node_follows(action, operation, node);
+        } else if !has_failed_after_command {
             let explanation = format!("{node} has not failed after its command");
             self.violate("G12 rollback-of-other-node", explanation);
         }
@@ -201,6 +210,9 @@ impl World {
             let explanation = format!("{node} was not verified with its previous image");
             self.violate("G12 false-rollback", explanation);
         }
+        if self.history.operations[operation].is_upgrade() {
+            self.note_evidence(operation);
+        }
     }
 
     /// Checks at the end that the upgrade's status says which nodes have gone back.
@@ -212,7 +224,9 @@ impl World {
             let machine = self.machines.get(name)?;
             let problem = match text(&entry["fallback"]["phase"]) {
                 _ if machine.power != Power::On || self.node(name).is_none() => return None,
-                "Pending" if !self.awaits_verification(name) => "will not fall back",
+                "Pending" if !self.awaits_verification(name) && !self.guards_next_boot(name) => {
+                    "will not fall back"
+                }
                 "Completed" if self.history.nodes[name].boots_of_passive == 0 => {
                     "has not fallen back"
                 }

@@ -49,7 +49,7 @@ impl World {
             let class = format!("G11 {action}-while-upgrade-paused");
             self.violate(class, format!("{node} is disrupted"));
         }
-        // A rollback heeds neither the window nor other upgrades.
+        // A rollback heeds no other upgrade. `completed_nodes` checks when it heeds the window.
         if self.history.operations[operation].is_rollback {
             return;
         }

@@ -1,7 +1,7 @@
 //! Applications: the workloads of a cluster. The catalog or a profile describes each one by its
 //! properties, and Kubernetes' controllers in `apps` run it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -219,6 +219,8 @@ pub(crate) struct App {
     pub(crate) update: Option<Update>,
     /// Whether the upgrade has a health check on its owner.
     pub(crate) has_health_check: bool,
+    /// Whether a large Pod that finds no room preempts one of another application.
+    pub(crate) preempts: bool,
     /// What the bad image does to the application.
     pub(crate) harm: Option<Harm>,
 }
@@ -238,6 +240,8 @@ pub(crate) enum Harm {
     NoDevice,
     /// The template that comes with the image crashes on every node.
     BadTemplate,
+    /// They crash on every node while a control-plane node runs the image.
+    BadControlPlane,
 }
 
 impl App {
@@ -329,6 +333,10 @@ pub(crate) struct Scale {
     pub(crate) first_serving_since: Option<Seconds>,
     /// The evictions from which the application has not recovered.
     pub(crate) loss: Option<Loss>,
+    /// Until when the replicas with the ordinal 0 crash, for a reason outside the cluster.
+    pub(crate) outage_end: Seconds,
+    /// The revision of a rollout whose Pods crash.
+    pub(crate) broken_revision: Option<usize>,
     /// The ordinal of a database's primary.
     pub(crate) primary: usize,
     /// The ordinal of the previous primary, and the time at which it is back as a replica.
@@ -369,6 +377,8 @@ pub(crate) struct Apps {
     pub(crate) pulls: BTreeMap<(String, usize), Seconds>,
     /// The number of large Pods that fit on a node.
     pub(crate) capacity: usize,
+    /// The nodes on which an administrator has put a taint.
+    pub(crate) tainted_by_hand: BTreeSet<String>,
     /// The number of replicas of each Longhorn volume, if the cluster has Longhorn.
     pub(crate) longhorn_copies: Option<usize>,
     /// The node on which Rook currently allows OSDs to be down.

@@ -132,7 +132,10 @@ pub(crate) enum Cordon {
 
 /// What has happened to a node since an upgrade last wrote its image.
 #[derive(Clone, Copy, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct ImageRecord {
+    /// Whether an administrator has removed `pending-verification`, or has uncordoned the node.
+    pub(crate) is_accepted: bool,
     /// Whether it has joined with that image, and without `pending-verification`.
     pub(crate) was_released: bool,
     /// Whether a verification has passed.
@@ -143,6 +146,7 @@ pub(crate) struct ImageRecord {
 
 /// What is known about one node.
 #[derive(Clone, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct NodeRecord {
     pub(crate) cordon: Option<Cordon>,
     pub(crate) protected_since: Option<Seconds>,
@@ -157,6 +161,11 @@ pub(crate) struct NodeRecord {
     pub(crate) boot_shown_at: Option<Seconds>,
     /// The request for which it was last claimed.
     pub(crate) claimed_for: Option<String>,
+    pub(crate) claimed_at: Seconds,
+    /// Whether no Pod could run there when an upgrade released it after its Job.
+    pub(crate) was_out_of_reach: bool,
+    /// The changes of NodeOps with which it has booted and passed a verification.
+    pub(crate) verified_changes: BTreeSet<String>,
     /// The request whose image was last written to it.
     pub(crate) written_for: Option<String>,
     /// The images with which it has failed after booting them, unless it was uncordoned since.
@@ -178,8 +187,28 @@ pub(crate) struct NodeRecord {
     pub(crate) lost_by: Option<String>,
 }
 
+/// What the rollbacks after a failure have shown about the image. An application is an index.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ImageEvidence {
+    /// The applications for which nodes have failed, with the machines on which each was broken.
+    pub(crate) failed_on: BTreeMap<usize, BTreeSet<String>>,
+    /// The completed nodes on which such an application was broken after any rollback.
+    pub(crate) broken_on: BTreeSet<String>,
+    /// Those on which the image itself has broken it, as of the latest rollback.
+    pub(crate) really_broken_on: BTreeSet<String>,
+    /// Whether such an application was whole after any rollback, and only on the previous image.
+    pub(crate) has_recovered: bool,
+    /// Whether that holds after the latest rollback, and the image had really harmed it.
+    pub(crate) is_really_recovered: bool,
+    /// Whether it had also failed on two machines, and then worked on one of them.
+    pub(crate) is_proven: bool,
+    /// The completed nodes that a rollback has claimed.
+    pub(crate) followers: BTreeSet<String>,
+}
+
 #[derive(Default)]
 pub(crate) struct History {
+    pub(crate) evidence: ImageEvidence,
     pub(crate) violations: Vec<Violation>,
     /// The transitions that any node of any operation has made.
     pub(crate) transitions: BTreeSet<Transition>,

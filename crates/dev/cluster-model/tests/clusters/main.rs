@@ -2,6 +2,7 @@
 
 #![allow(clippy::panic, clippy::unwrap_used, reason = "a test")]
 
+mod busy;
 #[path = "../guarantees/controllers.rs"]
 mod controllers;
 #[path = "../guarantees/environment.rs"]
@@ -9,6 +10,7 @@ mod environment;
 #[path = "../guarantees/exception.rs"]
 mod exception;
 mod figures;
+mod mornings;
 mod tolerance;
 mod unattended;
 

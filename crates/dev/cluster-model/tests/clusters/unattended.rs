@@ -23,7 +23,7 @@ struct Night {
 
 /// Returns the releases that a cluster gets. The two defects that harm the operator take turns.
 fn releases(seed: u64) -> Vec<Release> {
-    let mut releases = vec![Release::Good, Release::Defective];
+    let mut releases = vec![Release::Good, Release::Defective, Release::Fixed];
     releases.push(if seed.is_multiple_of(2) {
         Release::StartsNoPod
     } else {
@@ -36,7 +36,7 @@ fn releases(seed: u64) -> Vec<Release> {
 }
 
 fn figures(nights: &[Night]) -> String {
-    let columns: [&dyn Fn(&Night) -> bool; 5] = [
+    let columns: [&dyn Fn(&Night) -> bool; 6] = [
         &|night| night.release == Release::Good,
         &|night| {
             night.release == Release::Defective && night.morning.kind != DefectKind::FailedPods
@@ -46,10 +46,11 @@ fn figures(nights: &[Night]) -> String {
         },
         &|night| night.release == Release::StartsNoPod,
         &|night| night.release == Release::CutsOffApi,
+        &|night| night.release == Release::Fixed,
     ];
     let mut text =
         "Good images; defects in workloads; Pods that end Failed; no Pod starts; no Pod \
-        reaches the API server:\n"
+        reaches the API server; a defect and then its fix:\n"
             .to_owned();
     let mut row = |label: &str, holds: &dyn Fn(&Morning) -> bool| {
         for is_in_column in columns {
@@ -74,6 +75,12 @@ fn figures(nights: &[Night]) -> String {
         "leave a workload short that was whole at the failure",
         &|morning| !morning.harmed_later.is_empty(),
     );
+    row("roll a failed node back", &|morning| {
+        !morning.rolled_back.is_empty()
+    });
+    row("roll a completed node back", &|morning| {
+        !morning.followers.is_empty()
+    });
     row("leave a failed node on the image", &|morning| {
         !morning.stranded.is_empty()
     });
@@ -101,7 +108,7 @@ fn stranding(night: &Night, rollback: Rollback) -> Option<&'static str> {
         return None;
     }
     match night.release {
-        Release::Good => None,
+        Release::Good | Release::Fixed => None,
         // The watchdog needs no Pod and no drain, so nothing excuses the node.
         Release::StartsNoPod => Some("G12 stranded"),
         // A node on which Pods start may pass its verification, so only a rollback takes it back.
@@ -133,12 +140,7 @@ fn violations(night: &Night, rollback: Rollback) -> impl Iterator<Item = &str> {
 fn exempt_namespace_lets_rollback_pass_broken_webhook() {
     let cluster = Cluster::generate(114_100_043);
     let run = |cluster: &Cluster| {
-        unattended(
-            cluster,
-            Release::CutsOffApi,
-            Rollback::OnFailure,
-            controllers,
-        )
+        unattended(cluster, Release::CutsOffApi, Rollback::Default, controllers)
     };
     assert!(run(&cluster).is_held_by_webhook);
 
@@ -153,7 +155,7 @@ fn exempt_namespace_lets_rollback_pass_broken_webhook() {
 fn bad_release_undoes_itself() {
     let rollback = match variable("ROLLBACK").as_deref() {
         Some("off") => Rollback::Off,
-        _ => Rollback::OnFailure,
+        _ => Rollback::Default,
     };
     let first = number("SEED").unwrap_or(0);
     let mut cases: Vec<(u64, Release)> = (first..first + number("CLUSTERS").unwrap_or(SAMPLE))
@@ -174,8 +176,14 @@ fn bad_release_undoes_itself() {
         let mut morning = unattended(&Cluster::generate(seed), release, rollback, controllers);
         if variable("LINES").is_some() || !morning.short.is_empty() {
             println!(
-                "seed {seed}, {release:?}: completed={} short={:?} stranded={:?}",
-                morning.has_completed, morning.short, morning.stranded
+                "seed {seed}, {release:?}: completed={} short={:?} down={:?} stranded={:?} \
+                 followers={:?} {}",
+                morning.has_completed,
+                morning.short,
+                morning.down,
+                morning.stranded,
+                morning.followers,
+                morning.message
             );
         }
         if variable("STORY").is_some() {

@@ -12,8 +12,8 @@ mod situations;
 use std::fmt::Write as _;
 
 use cluster_model::{
-    Coverage, Judgment, Scenario, SearchResult, configuration_table, random, rollback_table,
-    search, shrink, table,
+    Coverage, Judgment, Scenario, SearchResult, configuration_table, interruption_table, random,
+    rollback_table, search, shrink, table,
 };
 use controllers::controllers;
 use environment::{number, variable};
@@ -64,6 +64,12 @@ fn scenarios(exceptions: &Exceptions) -> Vec<Scenario> {
         scenarios.extend(seeds.map(|seed| random(&cases, seed)));
         scenarios.extend(cases);
     }
+    let interruptions = interruption_table(controllers, coverage);
+    println!(
+        "{} cases in the table of interruptions",
+        interruptions.len()
+    );
+    scenarios.extend(interruptions);
     if coverage == Coverage::Rotating {
         let named = REGRESSIONS.into_iter().chain(exceptions.cases());
         scenarios.extend(named.map(|case| case.parse::<Scenario>().unwrap()));

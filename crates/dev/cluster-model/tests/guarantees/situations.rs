@@ -8,9 +8,9 @@ use cluster_model::{Ending, in_parallel};
 
 use crate::controllers::controllers;
 
-/// An upgrade with the watchdog, of three workers.
+/// An upgrade of three workers, with the watchdog and `rollbackOnFailure: false`.
 const WATCHED: &str = "WatchedUpgrade/Four/Worker";
-/// The same with `rollbackOnFailure`.
+/// The same without that field.
 const ROLLS_BACK: &str = "RollbackUpgrade/Four/Worker";
 
 /// Runs the scenarios, and prints the story of each, which shows if the test fails.
@@ -119,12 +119,22 @@ mod watchdog {
     }
 
     #[test]
-    fn node_that_failed_before_reboot_keeps_image() {
+    fn node_that_failed_before_reboot_keeps_running_system() {
         let ending = play(&format!(
             "{WATCHED}/Running+2:UnevictablePod/Finished+5:PowerCut"
         ));
-        assert_eq!(ending.status["nodeStatuses"]["w1"]["state"], "NotRebooted");
-        assert_eq!(state(&ending, "w1"), ("v2", 0, true));
+        assert_eq!(ending.status["nodeStatuses"]["w1"]["state"], "Unchanged");
+        assert_eq!(state(&ending, "w1"), ("v1", 0, false));
+    }
+
+    #[test]
+    fn deleted_image_is_not_kept_at_later_boot() {
+        for (quota, fallbacks) in [("", 0), ("/Running+2:ExceedQuota", 1)] {
+            let ending = play(&format!(
+                "{WATCHED}/ImageStartsNoPod{quota}/Running+2:Delete/Running+1000:PowerCut"
+            ));
+            assert_eq!(state(&ending, "w1"), ("v1", fallbacks, false));
+        }
     }
 
     #[test]
@@ -286,7 +296,7 @@ mod rollback {
     use super::*;
 
     const BROKEN: &str = "RollbackUpgrade/Four/Worker/ImageBreaksDaemon";
-    /// The same image without the field, which a disturbance sets later.
+    /// The same image with the field off, until a disturbance sets it.
     const BROKEN_WITHOUT_FIELD: &str = "WatchedUpgrade/Four/Worker/ImageBreaksDaemon";
 
     fn assert_rolled_back(ending: &Ending, node: &str) {
@@ -682,10 +692,19 @@ mod late_fallback {
     }
 
     #[test]
-    fn nothing_is_repeated_without_retry() {
+    fn upgrade_fails_and_nothing_is_repeated() {
         let ending = play(&fallen_back());
-        assert_eq!(ending.machines["w1"].version, "v1");
-        assert_eq!(ending.status["phase"], "Completed");
+        assert_eq!(state(&ending, "w1"), ("v1", 0, false));
+        assert_eq!(reason(&ending), "FellBack");
+        assert_eq!(ending.status["history"][0]["result"], "Failed");
+    }
+
+    #[test]
+    fn other_reboots_fail_nothing() {
+        let events = ["30:PowerCut", "30:RollBackByHand", "1600:FallBack"];
+        for ending in play_all(&events.map(|event| format!("{WATCHED}/Finished+{event}"))) {
+            assert_eq!(ending.status["phase"], "Completed");
+        }
     }
 
     #[test]
@@ -695,8 +714,17 @@ mod late_fallback {
         assert_eq!((&*machine.version, machine.is_cordoned), ("v2", false));
         assert_eq!(machine.previous_version, "v1");
         assert_eq!(ending.status["phase"], "Completed");
-        assert_eq!(ending.status["summary"]["skipped"], 2);
+        assert_eq!(ending.machines["w2"].reboots, 1);
     }
+}
+
+#[test]
+fn failed_change_does_not_spread_with_replacements() {
+    let ending = play(
+        "SkippingReboot/Four/Worker/Verifying+0:ContainerFails\
+         /Finished+5:Recreate/Finished+5:ContainerFails",
+    );
+    assert_eq!(ending.machines["w2"].reboots, 0);
 }
 
 mod configuration {
