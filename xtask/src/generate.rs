@@ -12,6 +12,7 @@ use output::{Generated, printed_by};
 #[cfg(test)]
 mod alerts;
 mod chart;
+pub(crate) mod names;
 mod output;
 mod reference;
 mod values;
@@ -25,7 +26,7 @@ const GENERATED_DIRECTORIES: [&str; 1] = [chart::CRDS];
 const MAX_CRD_BYTES: usize = 240 * 1024;
 
 /// Write the generated files: CRDs, README of the chart, kustomize components rendered from the
-/// chart, and the tables of fields in the reference pages.
+/// chart, the tables of fields in the reference pages, and the list of public names.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Write nothing, and fail if a file is out of date.
@@ -110,10 +111,12 @@ fn differing(workspace: &Workspace, files: &[Generated]) -> anyhow::Result<Vec<S
 /// Returns every file that this binary generates without helm.
 fn files(workspace: &Workspace) -> anyhow::Result<Vec<Generated>> {
     // A separate binary prints the CRDs, so that xtask itself needs no Kubernetes crate.
-    let (installed, described): (Vec<Value>, Vec<Value>) = printed_by(workspace, "crds")?;
+    let (installed, described, reasons): (Vec<Value>, Vec<Value>, Vec<String>) =
+        printed_by(workspace, "crds")?;
     let mut files = crd_files(&installed)?;
     files.push(chart::readme(workspace)?);
     files.extend(reference::pages(workspace, &described)?);
+    files.push(names::list(workspace, &described, &reasons)?);
     Ok(files)
 }
 

@@ -454,7 +454,7 @@ mod tests {
         );
         let notes = read("NOTES.md");
         assert!(notes.starts_with(|first: char| first.is_alphabetic()));
-        let (install, changes) = notes.rsplit_once("```").unwrap();
+        let (install, changes) = notes.split_once("### Upgrade steps").unwrap();
         for address in [
             &format!(
                 "oci://registry.example.com/team/charts/kairos-operator:{}\n",
@@ -466,7 +466,7 @@ mod tests {
         ] {
             assert!(install.contains(address), "{address}: {install}");
         }
-        assert!(changes.contains("](https://example.com/v1/docs/migrate.md)"));
+        assert!(changes.contains("](https://example.com/v1/docs/install.md#"));
         for line in sums.lines() {
             let (digest, name) = line.split_once("  ").unwrap();
             let content = fs::read(output.path().join(name)).unwrap();

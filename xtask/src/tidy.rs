@@ -3,6 +3,7 @@
 mod dependencies;
 mod images;
 mod purity;
+mod removed_names;
 
 use std::{
     fs,
@@ -23,12 +24,12 @@ use crate::{
 /// Directory of the workflows.
 const WORKFLOWS: &str = ".github/workflows/";
 
-/// Check layers, pure modules, versions of images, links, generated files, format, lints, shell
-/// scripts and workflows.
+/// Check layers, pure modules, versions of images, links, generated files, removed public names,
+/// format, lints, shell scripts and workflows.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// Leave out clippy and rustdoc, which compile the workspace, and shellcheck and actionlint,
-    /// which must be downloaded.
+    /// Leave out clippy and rustdoc, which take minutes, and shellcheck and actionlint, which must
+    /// be downloaded.
     #[arg(long)]
     quick: bool,
 }
@@ -79,6 +80,7 @@ fn check(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<Outcome
     report("table of contents", print(&docs::unlisted(&pages)));
     report("test files", print(&suites::unreachable_files(workspace)?));
     report("generated files", print(&stale(workspace)?));
+    report("removed names", print(&removed_names::check(workspace)?));
     let format = workspace.cargo(["fmt", "--all", "--check"]);
     report("format", passes(format)?);
     if !arguments.quick {

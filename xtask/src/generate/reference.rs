@@ -18,7 +18,7 @@ const DIRECTORY: &str = "docs/reference";
 /// The line after which a page is generated.
 const MARKER: &str = "<!-- `cargo xtask generate` writes the rest of this page from the CRD. -->\n";
 /// The description prefix that marks a field as only a controller's bookkeeping.
-const INTERNAL: &str = "Unstable.";
+pub(super) const INTERNAL: &str = "Unstable.";
 /// The kind whose page describes the fields that it shares with another kind of its API group.
 const MAIN_KIND: &str = "NodeOpUpgrade";
 /// A longer list of values is left out. The reasons of a node have a page of their own.
@@ -44,7 +44,7 @@ pub(super) fn pages(workspace: &Workspace, crds: &[Value]) -> anyhow::Result<Vec
     Ok(pages)
 }
 
-fn kind_name(crd: &Value) -> &str {
+pub(super) fn kind_name(crd: &Value) -> &str {
     text(&crd["spec"]["names"]["kind"])
 }
 
@@ -52,7 +52,7 @@ fn file_name(crd: &Value) -> String {
     format!("{}.md", kind_name(crd).to_lowercase())
 }
 
-fn parts(crd: &Value) -> &Value {
+pub(super) fn parts(crd: &Value) -> &Value {
     &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
 }
 

@@ -73,7 +73,7 @@ pub(crate) fn manifest(workspace: &Workspace, names: &Names) -> anyhow::Result<S
         let manifests = files
             .iter()
             .filter(|path| path.starts_with(directory))
-            .filter(|path| !path.to_lowercase().contains("/kustomization"));
+            .filter(|path| !path.to_lowercase().contains("/kustomiz"));
         for path in manifests {
             let text = fs::read_to_string(workspace.root.join(path))
                 .with_context(|| format!("failed to read {path}"))?;

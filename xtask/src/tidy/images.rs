@@ -2,13 +2,15 @@
 
 /// The images that defaults, examples and docs may name. After a new release, change its version
 /// here: the check then reports each place that has the old one.
-const IMAGES: [&str; 10] = [
+const IMAGES: [&str; 11] = [
     "quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1",
     // The latest images with an older Kubernetes, and with another distribution.
     "quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1",
     "quay.io/kairos/hadron:v0.0.4-standard-amd64-generic-v4.0.3-k3s-v1.33.9-k3s1",
     "quay.io/kairos/ubuntu:24.04-standard-amd64-generic-v3.7.2-k3s-v1.33.7-k3s3",
     "quay.io/kairos/kairos-init:v4.7.0",
+    // Automatic updates read the approved release from this tag.
+    "quay.io/kairos/kairos-init:latest",
     "quay.io/kairos/auroraboot:v4.7.0",
     // The version whose web UI was tried, see deploy/examples/auroraboot.yaml.
     "quay.io/kairos/auroraboot:v0.26.2",
