@@ -41,6 +41,7 @@ jobs:
         - {test: vm_watchdog, firmware: bios, kubernetes: k3s}
         - {test: vm_rollback, firmware: bios, kubernetes: kubelet}
         - {test: vm_files, firmware: bios, kubernetes: kubelet}
+        - {test: vm_interrupted, firmware: bios, kubernetes: kubelet}
         - {test: vm_configuration, firmware: bios, kubernetes: kubelet}
         - {test: vm_hangs, firmware: bios, kubernetes: kubelet}
         - {test: vm_trusted_boot, firmware: uefi, kubernetes: kubelet}

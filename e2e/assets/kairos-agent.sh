@@ -20,6 +20,9 @@ case "$*" in
     echo "   --source value  --recovery  --exclude-path value"
     exit
     ;;
+"config get upgrade")
+    exit
+    ;;
 "upgrade --source dir:/dev/null/none")
     # The real one says this if the cloud configs have an admin user.
     fail "failed calculating size: stat /dev/null/none: not a directory"

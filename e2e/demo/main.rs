@@ -49,7 +49,7 @@ const NEXT_STEPS: &str = "\
 - Install the operator in your own cluster: docs/install.md
 - Read what it promises about your nodes: docs/guarantees.md";
 const LEFT_OUT: &str = "\
-- Left out here: real nodes, Helm, node labels, the rollback, a command, and the image build.
+- Left out here: real nodes, Helm, node labels, a command, and the image build.
   To see them, run cargo xtask demo on Debian or Ubuntu, and let it use sudo.";
 const WORKLOADS_RUN: &str =
     "kubectl rollout status statefulset/database deployment/web --timeout 3m";
@@ -57,8 +57,9 @@ const WORKLOADS_RUN: &str =
 const PREVIEW: &str = "kubectl kairos upgrade \
     quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1 --preview";
 const STATUS: &str = "kubectl kairos status kairos";
-/// What the status shows after the upgrade without root: some parts of two of its lines.
-const FALLBACK: [[&str; 3]; 2] = [
+/// What the status shows after the upgrade without root: some parts of three of its lines.
+const FALLBACK: [[&str; 3]; 3] = [
+    ["nodes done", "1 failed", "1 rolled back"],
     [UNLUCKY, "Failed", "v4.1.2 did not boot"],
     ["control-plane", "Completed", "Upgraded v4.1.2"],
 ];
@@ -116,7 +117,8 @@ async fn without_root() -> anyhow::Result<()> {
         .apply_yaml(include_str!("without-root.yaml"))
         .await?;
     let nodeop = Spec::new("nodeop-controller").arguments(["--agent-image=agent"]);
-    operator::start(&cluster, vec![nodeop, Spec::new("upgrade-controller")]).await?;
+    let upgrade = Spec::new("upgrade-controller").arguments(["--agent-image=agent"]);
+    operator::start(&cluster, vec![nodeop, upgrade]).await?;
     heading(
         "Preview an upgrade",
         "The preview shows the order of the nodes and what would block them. The API server and \
@@ -124,12 +126,13 @@ async fn without_root() -> anyhow::Result<()> {
     );
     let shell = Shell::new(started_at, &cluster, Vec::new())?;
     // The check of the image needs real nodes.
-    shell.run(&format!("{PREVIEW} --no-preflight")).await?;
+    let has_passed = shell.show(&format!("{PREVIEW} --no-preflight")).await?;
+    ensure!(!has_passed, "the preview has missed the database's PDB");
     heading(
         "Upgrade, with one broken node",
         &format!(
             "A stand-in for the kubelets reports scripted results: the new image does not boot on \
-             {UNLUCKY}, and the upgrade stops there."
+             {UNLUCKY}. The upgrade stops there, and makes that node's fallback permanent."
         ),
     );
     let script = stand_in::Script {

@@ -70,11 +70,15 @@ impl Shell {
     /// Shows a command and its output, and returns `true` if the command has succeeded.
     pub(crate) async fn show(&self, command: &str) -> anyhow::Result<bool> {
         self.prompt(command);
-        let mut command = self.command(command);
-        if !stdout().is_terminal() {
-            command.stdout(Stdio::piped());
-        }
-        let mut child = command.spawn().context("failed to start sh")?;
+        let child = if stdout().is_terminal() {
+            self.command(command).spawn()
+        } else {
+            // Both streams share the pipe, or errors would overtake the lines that are filtered.
+            self.command(&format!("exec 2>&1; {command}"))
+                .stdout(Stdio::piped())
+                .spawn()
+        };
+        let mut child = child.context("failed to start sh")?;
         if let Some(output) = child.stdout.take() {
             let mut lines = BufReader::new(output).lines();
             while let Some(line) = lines.next_line().await? {

@@ -4,8 +4,9 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use api_types::agent::{StepResult, UpgradeCode};
+use api_types::agent::{Step, StepResult, UpgradeCode};
 use api_types::names::{CONTAINER_NAME, LABEL_PREFLIGHT, LABEL_REBOOT};
+use api_types::rollback::RollbackScope;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
@@ -50,8 +51,13 @@ async fn finish_pods(client: &Client, script: &Script) -> anyhow::Result<()> {
         let (code, message) = if pod.labels().contains_key(LABEL_PREFLIGHT) {
             (0, String::new())
         } else if pod.labels().contains_key(LABEL_REBOOT) {
-            reboot(client, node, script).await?;
+            reboot(client, node, &pod.name_any(), script).await?;
             (0, String::new())
+        } else if verifies_rollback(&pod) {
+            (
+                0,
+                format!("{} {}", UpgradeCode::RolledBack, script.old_version),
+            )
         } else {
             verification(node, script)
         };
@@ -71,6 +77,15 @@ async fn finish_pods(client: &Client, script: &Script) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn verifies_rollback(pod: &Pod) -> bool {
+    let command = RollbackScope::AnyImage.command(Step::Verify);
+    pod.spec
+        .iter()
+        .flat_map(|spec| &spec.containers)
+        .filter_map(|container| container.command.as_ref())
+        .any(|own| own.starts_with(&command))
+}
+
 /// Returns the exit code and the message with which the node agent would verify this node.
 fn verification(node: &str, script: &Script) -> (u8, String) {
     let old = script.old_version;
@@ -86,8 +101,8 @@ fn verification(node: &str, script: &Script) -> (u8, String) {
     }
 }
 
-/// Gives the Node a new boot ID, and the label that the node labeller would set.
-async fn reboot(client: &Client, node: &str, script: &Script) -> anyhow::Result<()> {
+/// Gives the Node this boot ID, and the label that the node labeller would set.
+async fn reboot(client: &Client, node: &str, boot_id: &str, script: &Script) -> anyhow::Result<()> {
     let version = if node == script.broken_node {
         script.old_version
     } else {
@@ -96,7 +111,7 @@ async fn reboot(client: &Client, node: &str, script: &Script) -> anyhow::Result<
     let nodes: Api<Node> = Api::all(client.clone());
     let patch = Patch::Merge(json!({
         "metadata": {"labels": {"kairos.io/release": version}},
-        "status": {"nodeInfo": {"bootID": "second"}},
+        "status": {"nodeInfo": {"bootID": boot_id}},
     }));
     let params = PatchParams::default();
     nodes.patch_status(node, &params, &patch).await?;

@@ -1,5 +1,5 @@
 //! The story of the demo: a release breaks an application, the operator rolls that node back, and a
-//! fixed release reaches all nodes.
+//! fixed release reaches all nodes. No node loses the only image that is known to work.
 //!
 //! The summary comes from the nodes' own files and from a client of the application, so it does not
 //! depend on what the operator reports.
@@ -70,7 +70,7 @@ async fn fail_and_repair(
     nodes: &RealNodes,
     recording: Option<&Path>,
 ) -> anyhow::Result<String> {
-    let [_, failed, spared] = NODES;
+    let [completed, failed, spared] = NODES;
     let [mut failure, mut repair] = [Scene::new(), Scene::new()];
     let show = async |command: &str, scene: &mut Scene| match recording {
         Some(_) => shell.record(command, scene).await,
@@ -97,13 +97,17 @@ async fn fail_and_repair(
 
     heading(
         "A fixed release reaches all nodes",
-        "The same upgrade gets an image on which web runs.",
+        &format!(
+            "The same upgrade gets an image on which web runs. {completed} still runs {BAD}, and \
+             is rolled\nback first. Otherwise, {BAD} would become the image that it falls back to."
+        ),
     );
     let start = Instant::now();
     let command = upgrade_command(FIXED);
     ensure!(show(&command, &mut repair).await?, "{command} failed");
     let repair_seconds = start.elapsed().as_secs();
-    check_nodes(nodes, [(FIXED, 2), (FIXED, 3), (FIXED, 1)])?;
+    check_nodes(nodes, [(FIXED, 3), (FIXED, 3), (FIXED, 1)])?;
+    check_previous_images(nodes)?;
 
     if let Some(path) = recording {
         fs::write(path, recording::svg(&[failure, repair])?)
@@ -113,7 +117,8 @@ async fn fail_and_repair(
         "- {BAD} broke the application web on {failed}, and never reached {spared}.\n\
          - With nobody acting, {failed} was back on {OLD} {rollback_seconds} s after the upgrade \
          had started.\n\
-         - {FIXED} then reached all {} nodes in {repair_seconds} s.",
+         - {FIXED} then reached all {} nodes in {repair_seconds} s, and each can fall back to \
+         {OLD}.",
         NODES.len()
     ))
 }
@@ -131,6 +136,17 @@ fn check_nodes(nodes: &RealNodes, expected: [(&str, usize); 3]) -> anyhow::Resul
     Ok(())
 }
 
+/// Fails unless each of [`NODES`] has the first release as its previous image.
+fn check_previous_images(nodes: &RealNodes) -> anyhow::Result<()> {
+    for name in NODES {
+        ensure!(
+            nodes.get(name)?.state_file("passive") == Some(release(OLD)),
+            "{name} has lost {OLD}, its only good image to fall back to"
+        );
+    }
+    Ok(())
+}
+
 /// If this fails, run `cargo xtask demo --record docs/demo.svg`.
 #[test]
 fn recording_shows_demo_within_25_seconds() {
@@ -139,7 +155,9 @@ fn recording_shows_demo_within_25_seconds() {
     for part in [UPGRADE, WATCH, "default/web", "Rolling back", "rolled back"] {
         assert!(failure.contains(part), "{part}");
     }
-    assert!(repair.contains("3 of 3 nodes done") && !repair.contains("rolled back"));
+    // The repair starts with the rollback of the node that had completed.
+    let (_, end) = repair.rsplit_once("3 of 3 nodes done").unwrap();
+    assert!(!end.contains("rolled back"));
     let (_, animation) = svg.split_once("animation:play ").unwrap();
     let (seconds, _) = animation.split_once('s').unwrap();
     assert!(seconds.parse::<f64>().unwrap() <= 25.0);

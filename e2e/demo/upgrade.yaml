@@ -3,5 +3,4 @@ kind: NodeOpUpgrade
 metadata: {name: kairos, namespace: default}
 spec:
   image: registry.example.com/kairos/hadron:v4.1.2
-  rollbackOnFailure: true
   workloadTimeoutSeconds: 30  # the default is ten minutes

@@ -80,6 +80,8 @@ impl Fixture {
         let distribution = Distribution::from_environment()?;
         let mut times = Times::default();
         let (cluster, nodes) = Cluster::builder().start_with_nodes(&[]).await?;
+        // This fails if the binary is out of date, which must not take a boot to find out.
+        operator::agent_image(&nodes)?;
         times.end("start a control plane and a registry");
         let directory = cluster.directory().join("machine");
         let system =
@@ -218,8 +220,8 @@ impl Fixture {
         Api::namespaced(self.machine.client().clone(), NAMESPACE)
     }
 
-    /// Upgrades the machine, and returns its entry in the final status. Each step is timed.
-    pub async fn upgrade(&mut self, upgrade: &Upgrade) -> anyhow::Result<NodeStatus> {
+    /// Starts an upgrade, and does not wait for it.
+    pub async fn create(&self, upgrade: &Upgrade) -> anyhow::Result<()> {
         let version = upgrade.version;
         let name = upgrade.name();
         if upgrade.by_page {
@@ -230,13 +232,21 @@ impl Fixture {
                 spec["fallbackAfterSeconds"] = seconds.into();
             }
             spec["upgradeRecovery"] = upgrade.with_recovery.into();
+            spec["rollbackOnFailure"] = (upgrade.on_failure == OnFailure::RollBack).into();
             if upgrade.on_failure == OnFailure::RollBack {
-                spec["rollbackOnFailure"] = true.into();
                 spec["workloadTimeoutSeconds"] = 180.into();
             }
             let object = json!({"metadata": {"name": name}, "spec": spec});
             objects::create(&self.upgrades(), object).await;
         }
+        Ok(())
+    }
+
+    /// Upgrades the machine, and returns its entry in the final status. Each step is timed.
+    pub async fn upgrade(&mut self, upgrade: &Upgrade) -> anyhow::Result<NodeStatus> {
+        let version = upgrade.version;
+        let name = upgrade.name();
+        self.create(upgrade).await?;
         let mut status = NodeOpUpgradeStatus::default();
         let mut step = None;
         let mut unplugged = Ok(());
@@ -387,7 +397,6 @@ async fn start_controllers(
     let detect = "kairos-operator/node-labeller:test";
     let labeller = operator::controller_image("node-labeller")?;
     nodes.images().put(detect, labeller)?;
-    operator::agent_image(nodes)?;
     let labeller = Spec::new("node-labeller").arguments([format!("--detect-image={detect}")]);
     let specs = vec![Spec::nodeop_with_priority(), Spec::upgrade(), labeller];
     operator::start(cluster, specs).await

@@ -17,7 +17,7 @@ mod api {
     mod api_server;
     mod chart_cluster;
     pub(crate) mod chart_documents;
-    mod chart_render;
+    pub(crate) mod chart_render;
     mod cluster;
 }
 
@@ -54,6 +54,7 @@ mod vm {
     mod vm_configuration;
     mod vm_files;
     mod vm_hangs;
+    mod vm_interrupted;
     mod vm_rollback;
     mod vm_trusted_boot;
     mod vm_upgrade;

@@ -49,8 +49,6 @@ pub enum Tool {
     ArgoCd,
     /// Computes the status of an object with the library that Flux uses.
     Kstatus,
-    /// Evaluates admission policies of Kyverno.
-    Kyverno,
     /// Signs images.
     Cosign,
     /// Checks the dashboards against the schemas of Grafana.
@@ -165,7 +163,6 @@ impl Tool {
             Self::Actionlint => conda("actionlint", "actionlint", "1.7.12"),
             Self::ArgoCd => conda("argocd", "argocd-cli", "3.4.3"),
             Self::Kstatus => nowhere("kstatus").or_go("kstatus", "."),
-            Self::Kyverno => conda("kyverno", "kyverno-cli", "1.17.1"),
             Self::Cosign => conda("cosign", "cosign", "3.0.4"),
             Self::CheckDashboards => nowhere("check-dashboards").or_go("check-dashboards", "."),
             Self::Kwok => nowhere("kwok").or_go("kwok", "sigs.k8s.io/kwok/cmd/kwok"),

@@ -299,6 +299,7 @@ impl System {
         make: impl FnOnce() -> anyhow::Result<Image>,
     ) -> anyhow::Result<Image> {
         let path = self.root.join(path);
+        fs::create_dir_all(path.parent().unwrap_or(&self.root))?;
         fs::write(&path, content)?;
         let image = make();
         fs::remove_file(path)?;

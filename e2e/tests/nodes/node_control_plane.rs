@@ -54,7 +54,7 @@ async fn upgrades_keep_quorum() {
 async fn scenario(members: &Members) {
     // `concurrency` would allow all nodes at once, so only the rule for the control plane makes
     // them upgrade one at a time.
-    let spec = json!({"concurrency": 3, "verifyTimeoutSeconds": 180});
+    let spec = json!({"concurrency": 3, "verifyTimeoutSeconds": 180, "rollbackOnFailure": false});
     let status = tokio::select! {
         status = upgrade(members, BAD, spec) => status,
         status = extend_verification(members).then(|()| pending()) => status,

@@ -77,7 +77,7 @@ async fn node_comes_back_from_bad_kubelet_flags() {
 /// Runs the DaemonSet of docs/rollouts.md, with a check that one version fails.
 async fn own_check_rejects_image(world: &World<NodeOpUpgrade>, nodes: &RealNodes) {
     let check = "! grep -q v3.7.0 /host/etc/kairos-release";
-    let manifest = CHECK.replace("test -e /host/dev/nvidia0", check);
+    let manifest = CHECK.replace("test -e /host/dev/ttyUSB0", check);
     world.cluster.apply_yaml(&manifest).await.unwrap();
     let ready = [
         "rollout",
@@ -137,7 +137,7 @@ async fn bad_image_undoes_itself(world: &World<NodeOpUpgrade>, nodes: &RealNodes
         .and_then(|image| image.file("etc/systemd/kubelet.flags", 0o644, BAD_FLAGS.as_bytes()));
     nodes.images().put(IMAGE, image.unwrap()).unwrap();
 
-    let args = ["upgrade", IMAGE];
+    let args = ["upgrade", IMAGE, "--rollback-on-failure=false"];
     let output = kairos_until_failed(&world.cluster, world.name(), TIMEOUT, &args).await;
     let kept = "usr/local/.kairos/image-files/rejected";
     let files = format!("1 file of the newer image was moved to /{kept}.");

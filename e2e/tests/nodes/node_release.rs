@@ -1,5 +1,6 @@
 //! Publishes a release with `cargo xtask release --push`, and installs it on a real node with the
-//! commands in its notes: first its chart from the registry, then its install.yaml.
+//! commands in its notes: first its chart from the registry, then its install.yaml. Also installs
+//! the chart's archive, and the overlay of docs/install.md from a Git URL.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -24,6 +25,7 @@ use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
 use crate::api::chart_documents::commands_with_chart;
+use crate::api::chart_render::kustomize::documented_overlay;
 
 /// A pre-release, so that nothing works only because the repository has the same version.
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-rc.1");
@@ -31,7 +33,7 @@ const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn released_chart_and_manifest_install_operator() {
-    let specs = [NodeSpec::new("only")];
+    let specs = [NodeSpec::new("only").control_plane()];
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
@@ -60,7 +62,8 @@ async fn released_chart_and_manifest_install_operator() {
         block_in_place(|| shell.read()).unwrap()
     };
     let release_notes = fs::read_to_string(here.join("files/NOTES.md")).unwrap();
-    let blocks: Vec<&str> = release_notes
+    let (installation, _changelog) = release_notes.split_once("### Upgrade steps").unwrap();
+    let blocks: Vec<&str> = installation
         .split("```sh\n")
         .skip(1)
         .map(|text| text.split_once("\n```").unwrap().0)
@@ -101,15 +104,31 @@ async fn released_chart_and_manifest_install_operator() {
         "{with_helm} --set image.registry={registry},image.tag= --wait --timeout=3m"
     ));
     // A plain `--wait` can return before the objects are gone; see the chart's README.
-    shell(&format!(
+    let uninstall = format!(
         "helm uninstall kairos-operator --namespace={NAMESPACE} --cascade=foreground --wait=legacy"
-    ));
+    );
+    shell(&uninstall);
 
-    shell(without_helm);
     shell(&format!(
-        "kubectl wait deployment --all --for=condition=Available -n {NAMESPACE} --timeout=3m"
+        "helm install kairos-operator kairos-operator-{VERSION}.tgz --namespace={NAMESPACE} \
+         --wait --timeout=3m"
     ));
-    runs_a_node_op(&world, "by-manifest").await;
+    runs_a_node_op(&world, "by-archive").await;
+    shell(&uninstall);
+
+    let overlay = documented_overlay(&registry, VERSION);
+    let apply_overlay = format!("kubectl apply -k {}/overlay", overlay.path().display());
+    for (name, apply) in [("by-manifest", without_helm), ("by-url", &apply_overlay)] {
+        shell(&format!(
+            "{apply}
+            kubectl wait deployment --all --for=condition=Available -n {NAMESPACE} --timeout=3m"
+        ));
+        runs_a_node_op(&world, name).await;
+        // Otherwise, these controllers would run the next NodeOp too.
+        shell(&format!(
+            "kubectl delete deployments --all --cascade=foreground -n {NAMESPACE} --timeout=3m"
+        ));
+    }
 }
 
 #[test]

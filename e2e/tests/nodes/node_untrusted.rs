@@ -14,14 +14,35 @@ use e2e::{chart, progress};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::nodes::node_single::auto_update::{NAME, finishes, release, run_job};
 
 const NODES: [&str; 3] = ["server", "worker-1", "worker-2"];
 const REPOSITORY: &str = "registry.example.com/own/os";
 const ADMISSION: &str = include_str!("../../../deploy/policies/admission-policy.yaml");
-const SIGNATURES: &str = include_str!("../../../deploy/examples/verify-signatures.yaml");
+
+/// Admits only images with a digest, as a policy for signatures does.
+const DIGESTS: &str = "
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: digests}
+spec:
+  matchConstraints:
+    namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kairos-operations}}
+    resourceRules:
+    - {apiGroups: [''], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [pods]}
+  validations:
+  - expression: >-
+      (object.spec.containers + object.spec.?initContainers.orValue([]))
+      .all(container, container.image.contains('@sha256:'))
+    message: every image must be named by its digest
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: digests}
+spec: {policyName: digests, validationActions: [Deny]}
+";
 
 /// A DaemonSet that is Ready only until its node reboots.
 const TENANT: &str = "
@@ -48,7 +69,7 @@ async fn updates_withstand_workers_registry_and_tenant() {
     let site = Site::start().await;
     let world = &site.world;
     let first = site.publish("1.0.0", "1.0.0", Upgrade::Works);
-    let spec = json!({"image": first, "rollbackOnFailure": true, "concurrency": 2});
+    let spec = json!({"image": first, "concurrency": 2});
     world
         .create::<NodeOpUpgrade>(json!({"metadata": {"name": NAME}, "spec": spec}))
         .await;
@@ -112,7 +133,7 @@ impl Site {
         let specs = [server.control_plane(), first, second];
         let (cluster, nodes) = Cluster::builder().start_with_nodes(&specs).await.unwrap();
         let world = World::<NodeOp>::new(&cluster, "untrusted").await;
-        for manifests in [ADMISSION, &digest_policy(), TENANT] {
+        for manifests in [ADMISSION, DIGESTS, TENANT] {
             let manifests = manifests.replace("kairos-operations", world.name());
             cluster.apply_yaml(&manifests).await.unwrap();
         }
@@ -129,9 +150,7 @@ impl Site {
             "mirror": "http://registry.example.com/own",
             "extraEnv": [{"name": "HTTP_PROXY", "value": proxy}],
         });
-        let placement = chart::root().join("deploy/policies/control-plane-only/values.yaml");
         let values = [
-            &format!("--values={}", placement.display()),
             &format!("--set=nodeop.image.digest={digest}"),
             &format!("--set-json=autoUpdate={updates}"),
             "--set=nodeop.ignoreWorkloadsIn={tenant}",
@@ -199,25 +218,4 @@ impl Site {
             }
         }
     }
-}
-
-/// Returns the rule for digests from the Kyverno policy, as a policy of the API server.
-/// `api_recipes` runs the whole policy with Kyverno.
-fn digest_policy() -> String {
-    let recipe: Value = serde_saphyr::from_str(SIGNATURES).unwrap();
-    let policy = json!({
-        "matchConstraints": recipe["spec"]["matchConstraints"],
-        "validations": [recipe["spec"]["validations"][0]],
-    });
-    let binding = json!({"policyName": "digests", "validationActions": ["Deny"]});
-    [
-        ("ValidatingAdmissionPolicy", policy),
-        ("ValidatingAdmissionPolicyBinding", binding),
-    ]
-    .map(|(kind, spec)| {
-        let object = json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind,
-                "metadata": {"name": "digests"}, "spec": spec});
-        object.to_string()
-    })
-    .join("\n---\n")
 }

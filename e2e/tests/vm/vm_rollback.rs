@@ -1,6 +1,5 @@
 //! Returns a virtual machine to its previous image: by `rollbackOnFailure`, and by a fallback after
-//! a restart and a retry. Also shows what Kairos does not restore then. Only `cargo xtask test vm`
-//! runs it.
+//! a restart and a retry. Only `cargo xtask test vm` runs it.
 
 use std::time::Duration;
 
@@ -14,13 +13,10 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use serde_json::json;
 
+use crate::vm::vm_interrupted::{LOAD_EXTENSION, LOADED_EXTENSIONS};
+
 /// Time within which a retry has verified the machine again.
 const RETRY_TIMEOUT: Duration = Duration::from_mins(15);
-/// Kairos links an extension into /run whatever it contains.
-const ENABLE_EXTENSION: &str = "mkdir -p /var/lib/kairos/extensions
-touch /var/lib/kairos/extensions/firmware.sysext.raw
-kairos-agent sysext enable --active firmware";
-const LOADED_EXTENSIONS: &str = "ls /run/extensions";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn machine_returns_to_good_image() {
@@ -60,7 +56,7 @@ pub(crate) async fn rollback_restores_application(fixture: &mut Fixture, running
 }
 
 async fn restart_and_retry_keep_good_image(fixture: &mut Fixture) {
-    fixture.machine.run(ENABLE_EXTENSION).await.unwrap();
+    fixture.machine.run(LOAD_EXTENSION).await.unwrap();
     let upgrade = Upgrade {
         version: NEXT,
         fallback_after: Some(480),
@@ -96,12 +92,8 @@ async fn restart_and_retry_keep_good_image(fixture: &mut Fixture) {
     let in_passive_boot = fixture.machine.run(LOADED_EXTENSIONS).await.unwrap();
     assert_eq!(
         [in_active_boot, in_passive_boot],
-        ["firmware.sysext.raw\n", ""]
+        ["firmware.sysext.raw\n"; 2]
     );
-    let warnings = format!("{:?}", failed.warnings);
-    let command = "kairos-agent sysext enable --passive firmware.sysext.raw";
-    assert!(warnings.contains(command), "{warnings}");
-    fixture.machine.run(command).await.unwrap();
 }
 
 /// The application exits if the kernel swaps too readily. `vm.max_map_count`, which Elasticsearch

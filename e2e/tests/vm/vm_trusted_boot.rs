@@ -4,8 +4,8 @@
 use api_types::nodeop::{NodeReason, NodeStatus};
 use e2e::images::{Image, ImageConfig, Store};
 use e2e::machine::{
-    BAD_SETTING, BREAKS_APPLICATION, DOES_NOT_BOOT, Fixture, INSTALLED, LATEST, NEXT, Upgrade,
-    image,
+    BAD_DROP_IN, BAD_SETTING, BREAKS_APPLICATION, DOES_NOT_BOOT, Fixture, INSTALLED, LATEST, NEXT,
+    Upgrade, image,
 };
 use e2e::nodes::{BootMode, Signing, System};
 
@@ -177,4 +177,42 @@ async fn good_system_survives_upgrades_and_fallback() {
     for controller in &fixture.controllers {
         assert_eq!(controller.exit(), None, "{}", controller.log_tail(20));
     }
+}
+
+/// A drop-in in a persistent directory, with which the kubelet exits at once.
+const DROP_IN: (&str, &str) = (
+    "etc/systemd/system/kubelet.service.d/10-flags.conf",
+    "[Service]\nExecStart=\nExecStart=/usr/bin/kubelet --no-such-flag\n",
+);
+
+fn store_bad_drop_in(store: &Store, system: &System) -> anyhow::Result<()> {
+    let installed = system.image()?.finish()?;
+    let release = system.file("etc/kairos-release")?;
+    let release = release.replace(INSTALLED, BAD_DROP_IN);
+    let layer = system.with_file(DROP_IN, || {
+        system.signed_layer(&release, Signing::INSTALLED)
+    })?;
+    store.put_on(&image(BAD_DROP_IN), &installed, layer)?;
+    Ok(())
+}
+
+/// Only the UKI has the drop-in, and not the image around it.
+#[tokio::test(flavor = "multi_thread")]
+async fn previous_image_gets_its_files_back() {
+    let start = Fixture::start_with("trusted-files", BootMode::TrustedBoot, store_bad_drop_in);
+    let mut fixture = start.await.unwrap();
+    let upgrade = Upgrade {
+        version: BAD_DROP_IN,
+        fallback_after: Some(300),
+        ..Upgrade::default()
+    };
+    let message = fixture.upgrade(&upgrade).await.unwrap().message.unwrap();
+    let state = run(&fixture, STATE).await;
+    println!("{}", fixture.times);
+
+    assert_eq!(state, "v3.6.0 passive_mode active+0-3.conf passive.conf");
+    assert!(message.contains("did not join the cluster"), "{message}");
+    let files = "1 file of the newer image was moved to /usr/local/.kairos/image-files/rejected.";
+    assert!(message.contains(files), "{message}");
+    run(&fixture, &format!("test ! -e /{}", DROP_IN.0)).await;
 }

@@ -1,5 +1,6 @@
-//! Follows the troubleshooting page after an image that breaks ordinary Pods. The scheduler, the
-//! PDB controller and the plugin are real, and the test plays the machines.
+//! Follows the troubleshooting page after an image that breaks ordinary Pods, with the automatic
+//! rollback off. The scheduler, the PDB controller and the plugin are real, and the test plays the
+//! machines.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -18,7 +19,7 @@ use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
-use super::{World, cluster};
+use super::{World, start_cluster};
 
 const PAGE: &str = include_str!("../../../../docs/troubleshooting.md");
 const BAD: &str = "registry.example.com/kairos:v2";
@@ -145,7 +146,8 @@ impl Machines {
 
 /// Lets the bad image fail, and calls `remedy` with the node that the status blames.
 async fn after_bad_image(name: &str, remedy: impl AsyncFnOnce(&Machines, &str)) {
-    let world = World::new(cluster().await, name).await;
+    // A broken application would hold back the operations of other tests in the same cluster.
+    let world = World::new(&start_cluster().await, name).await;
     let machines = Machines {
         nodes: world.nodes(2, &[]).await,
         world,
@@ -154,7 +156,7 @@ async fn after_bad_image(name: &str, remedy: impl AsyncFnOnce(&Machines, &str)) 
     let world = &machines.world;
     let story = async {
         machines.deploy().await;
-        let spec = json!({"image": BAD, "workloadTimeoutSeconds": 20,
+        let spec = json!({"image": BAD, "workloadTimeoutSeconds": 20, "rollbackOnFailure": false,
             "nodeSelector": {"matchLabels": {LABEL: world.name()}}});
         world
             .create::<NodeOpUpgrade>(json!({"metadata": {"name": "kairos"}, "spec": spec}))

@@ -67,7 +67,7 @@ async fn tools_show_documented_operation_states() {
 
     let world = World::new(cluster().await, "gitops-failure").await;
     let nodes = world.nodes(1, &[]).await;
-    create(&world, json!({"image": HANGS})).await;
+    create(&world, json!({"image": HANGS, "rollbackOnFailure": false})).await;
     let job = world
         .eventually("the Job exists", async || {
             world
@@ -117,6 +117,29 @@ async fn fall_back(world: &World) {
     objects::patch_status(&world.api::<Pod>(), &pod.name_any(), status).await;
 }
 
+#[test]
+fn example_runs_script_from_windows() {
+    let manifest = include_str!("../../../../deploy/examples/from-git/nodeop.yaml");
+    let command = serde_saphyr::from_str::<NodeOp>(manifest)
+        .unwrap()
+        .spec
+        .command;
+    let directory = tempfile::tempdir().unwrap();
+    let script = "\u{feff}#!/bin/sh\r\necho hello > motd\r\n";
+    fs::write(directory.path().join("saved"), script).unwrap();
+    let local = |word: &String| {
+        word.replace("/scripts/tune.sh", "saved")
+            .replace("/tmp/", "./")
+    };
+    let status = std::process::Command::new(&command[0])
+        .args(command[1..].iter().map(local))
+        .current_dir(&directory)
+        .status();
+    assert!(status.unwrap().success());
+    let motd = fs::read_to_string(directory.path().join("motd"));
+    assert_eq!(motd.unwrap(), "hello\n");
+}
+
 #[tokio::test]
 async fn example_reruns_only_when_script_changes() {
     let world = World::new(cluster().await, "from-git").await;
@@ -150,7 +173,7 @@ async fn example_reruns_only_when_script_changes() {
     commit("tune.sh", "platform", "other").await;
     assert_eq!(world.created("jobs"), 2);
 
-    let output = commit("nodeop.yaml", "[sh, -e,", "[sh, -eu,").await;
+    let output = commit("nodeop.yaml", "exec sh -e", "exec sh -eu").await;
     assert!(
         output.contains("is invalid: spec.command: Forbidden"),
         "{output}"

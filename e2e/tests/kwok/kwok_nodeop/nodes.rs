@@ -4,11 +4,12 @@ use api_types::nodeop::{NodeOp, NodeStep, Phase, RebootStatus};
 use e2e::objects;
 use e2e::world::{LABEL, is_cordoned};
 use futures::future::join_all;
+use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolume, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::ListParams;
+use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
@@ -181,6 +182,75 @@ async fn pod_with_local_volume_is_not_evicted() {
     world.is_gone::<Pod>("shared").await;
     let pod = world.api::<Pod>().get("local").await.unwrap();
     assert!(pod.metadata.deletion_timestamp.is_none());
+
+    for node in &nodes {
+        world.reboot_when_permitted(node).await;
+    }
+    assert_eq!(world.finished("op").await.phase, Some(Phase::Completed));
+    world.wait_until_clean("op", &nodes).await;
+}
+
+/// `db` and `hook` write to a hostPath, but `hook` serves an admission webhook.
+#[tokio::test]
+async fn data_stays_and_webhook_moves_last() {
+    let world = World::new(cluster().await, "webhook").await;
+    let nodes = world.nodes(2, &[]).await;
+    let cordon_second_node = async |is_cordoned: bool| {
+        let patch = Patch::Merge(json!({"spec": {"unschedulable": is_cordoned}}));
+        let params = PatchParams::default();
+        let api = world.node_api();
+        api.patch(&nodes[1], &params, &patch).await.unwrap();
+    };
+    cordon_second_node(true).await;
+    for (app, path) in [("db", "/srv/db"), ("hook", "/srv/hook"), ("web", "/etc")] {
+        let labels = json!({"app": app});
+        let mounts = json!([{"name": "host", "mountPath": "/data"}]);
+        let deployment = json!({"metadata": {"name": app}, "spec": {
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": {
+                "nodeSelector": {LABEL: world.name()}, "terminationGracePeriodSeconds": 1,
+                "containers": [{"name": "main", "image": "hangs", "volumeMounts": mounts}],
+                "volumes": [{"name": "host", "hostPath": {"path": path}}],
+            }},
+        }});
+        world.create::<Deployment>(deployment).await;
+    }
+    let service = json!({"metadata": {"name": "hook"},
+        "spec": {"clusterIP": "None", "selector": {"app": "hook"}}});
+    world.create::<Service>(service).await;
+    // The webhook has no rules, so the API server never calls it.
+    let configuration = json!({"metadata": {"name": world.name()}, "webhooks": [{
+        "name": "hook.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
+        "clientConfig": {"service": {"namespace": world.name(), "name": "hook"}},
+    }]});
+    let configurations = Api::<MutatingWebhookConfiguration>::all(world.node_api().into_client());
+    objects::create(&configurations, configuration).await;
+    let running = ListParams::default().fields("status.phase=Running");
+    world
+        .eventually("the Deployments run", async || {
+            let pods = world.api::<Pod>().list(&running).await.unwrap().items;
+            (pods.len() == 3).then_some(())
+        })
+        .await;
+    cordon_second_node(false).await;
+
+    let spec = "command: [run]\nrebootOnSuccess: true\nconcurrency: 1\n\
+                workloadTimeoutSeconds: 0\ndrainOptions: {enabled: true}";
+    world.node_op("op", spec).await;
+    world.step("op", &nodes[0], NodeStep::Rebooting).await;
+    let kept = "(it uses the hostPath /srv/db)";
+    world.wait_for_event("op", "PodsKept", kept).await;
+    let evictions = world
+        .requests()
+        .resource("pods/eviction")
+        .succeeded()
+        .namespace(world.name());
+    let evicted: Vec<String> = evictions
+        .events()
+        .iter()
+        .map(|event| event.object_ref.name.split('-').next().unwrap().to_owned())
+        .collect();
+    assert_eq!(evicted, ["web", "hook"]);
 
     for node in &nodes {
         world.reboot_when_permitted(node).await;

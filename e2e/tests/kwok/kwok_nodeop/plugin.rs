@@ -540,12 +540,14 @@ async fn upgrade_command_can_create_preview_and_edit() {
     );
     run(&create, 0, "nodeopupgrade/kairos created").await;
     run("upgrade os:fails -l no=such", 1, "has yet to upgrade").await;
-    run(
-        &format!("upgrade {FIXED} --preview --no-preflight"),
-        0,
-        "nodes in starting order: 1",
-    )
-    .await;
+    world
+        .eventually("the node has a Job", async || {
+            world.list::<Job>().await.pop()
+        })
+        .await;
+    let preview = format!("upgrade {FIXED} --preview --no-preflight");
+    let text = run(&preview, 1, "nodes in starting order: 1").await;
+    assert!(text.contains("NodeClaimed"), "{text}");
     assert_eq!(
         upgrades.get("kairos").await.unwrap().metadata.generation,
         Some(1)

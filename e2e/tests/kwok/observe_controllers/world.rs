@@ -228,6 +228,7 @@ impl World {
         {
             let mut spec = json!({
                 "image": "registry.example.com/kairos:v3.6.0", "nodeSelector": one(number),
+                "rollbackOnFailure": false,
             });
             if name == "waiting" {
                 spec["maintenanceWindows"] = json!([{"schedule": "0 3 29 2 *", "duration": "1m"}]);

@@ -158,7 +158,8 @@ impl Fixture {
     /// Upgrades the node to this version, and returns its entry in the final status.
     async fn upgrade(&self, name: &str, version: &str) -> NodeStatus {
         let started_at = Instant::now();
-        let spec = json!({"image": format!("registry.example.com/kairos:{version}")});
+        let image = format!("registry.example.com/kairos:{version}");
+        let spec = json!({"image": image, "rollbackOnFailure": false});
         let upgrade = json!({"metadata": {"name": name}, "spec": spec});
         self.world.create::<NodeOpUpgrade>(upgrade).await;
         let mut status = NodeOpUpgradeStatus::default();

@@ -1,8 +1,10 @@
 //! Tests an operation that is deleted after its agent has asked the host to reboot.
 
+use api_types::names::ANNOTATION_UNVERIFIED_COMMANDS;
 use api_types::nodeop::NodeOp;
 use e2e::nodes::End;
 use e2e::wait;
+use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::fixture::NODES;
@@ -52,5 +54,9 @@ fn deleted_operation_holds_rebooting_node() {
             "released when it is up again"
         );
         assert!(fixture.reboot_pods("given-up").await.is_empty());
+        // No Pod has verified the change, so the next NodeOp of this name must not skip the node.
+        let released = fixture.world.node(name).await;
+        let marks = &released.annotations()[ANNOTATION_UNVERIFIED_COMMANDS];
+        assert!(marks.contains("given-up"), "{marks}");
     });
 }

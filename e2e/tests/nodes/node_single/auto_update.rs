@@ -92,8 +92,9 @@ impl<'a> AutoUpdate<'a> {
         world.kubectl(&secret.split(' ').collect::<Vec<_>>()).await;
         let updates = Self { world, nodes };
         updates.publish(FIRST, Upgrade::Works);
-        // The spec has only an image, as most users write it.
-        let upgrade = json!({"metadata": {"name": NAME}, "spec": {"image": image(FIRST)}});
+        // Without the rollback, a bad release shows what the watchdog alone leaves behind.
+        let spec = json!({"image": image(FIRST), "rollbackOnFailure": false});
+        let upgrade = json!({"metadata": {"name": NAME}, "spec": spec});
         world.create::<NodeOpUpgrade>(upgrade).await;
         finishes(world, &image(FIRST), UpgradePhase::Completed).await;
         updates.has_label("kairos.io/release", FIRST).await;
@@ -102,8 +103,7 @@ impl<'a> AutoUpdate<'a> {
 
     pub(crate) async fn new_release_is_installed_once(&self) {
         self.publish(GOOD, Upgrade::Works);
-        // The mirror has no kairos-init.
-        run_job(self.world, "Succeeded", "that Kairos has not approved").await;
+        run_job(self.world, "Succeeded", "kairos edited").await;
         finishes(self.world, &image(GOOD), UpgradePhase::Completed).await;
         let running = self
             .nodes
@@ -195,6 +195,9 @@ impl<'a> AutoUpdate<'a> {
             mirrored.replace("v1.34.8", "v1.35.8"),
             mirrored.replace("k3s1", "k0s.0").replace("k3s", "k0s"),
             mirrored,
+            // These two tags show that the release is approved.
+            format!("{MIRROR}/kairos/kairos-init:{version}"),
+            format!("{MIRROR}/kairos/kairos-init:latest"),
         ] {
             self.nodes.images().put_blobs(&name, &blobs).unwrap();
         }

@@ -107,10 +107,10 @@ async fn failing_agent_stops_after_first_node(fixture: &Fixture) {
     );
     let message = entry.message.as_ref().unwrap();
     assert!(
-        message.starts_with("No space left on device. "),
+        message.starts_with("No space left on device. ") && message.contains("is unchanged"),
         "{message}"
     );
-    fixture.cordons([true, false, false]).await;
+    fixture.cordons([false; 3]).await;
     assert_eq!(fixture.boots(), [1, 1, 1]);
     assert_eq!(fixture.release(NODES[0]), release("v3.5.0"));
 }
@@ -204,7 +204,9 @@ async fn same_image_skips_all_nodes(fixture: &Fixture) {
 async fn fallback_stops_canary(fixture: &Fixture) -> String {
     let digest = fixture.digest(NODES[0]);
     assert!(digest.is_some());
-    let name = fixture.world.apply(CANARY).await;
+    // The next step repairs a node that has only fallen back.
+    let manifest = CANARY.replace("\nspec:\n", "\nspec:\n  rollbackOnFailure: false\n");
+    let name = fixture.world.apply(&manifest).await;
     let status = fixture.world.finished(&name).await;
     assert_eq!(status.phase, Some(UpgradePhase::Failed), "{status:#?}");
     assert_eq!(status.node_statuses.len(), 1, "it stopped: {status:#?}");

@@ -1,4 +1,4 @@
-//! `rollbackOnFailure` (G12), as the client of a Deployment sees it. Continues on the cluster of
+//! The default rollback (G12), as the client of a Deployment sees it. Continues on the cluster of
 //! `requests`, whose workers run v3.6.0.
 
 use api_types::nodeopupgrade::UpgradePhase;
@@ -25,7 +25,7 @@ pub(crate) async fn broken_deployment_is_rolled_back(fixture: &Fixture, name: &s
     let edited = world.edit(name, json!({"workloadTimeoutSeconds": 30}));
     edited.await.unwrap();
 
-    let args = ["upgrade", IMAGE, "--name", name, "--rollback-on-failure"];
+    let args = ["upgrade", IMAGE, "--name", name];
     let output = kairos_until_failed(&world.cluster, world.name(), TIMEOUT, &args).await;
     // The plugin has waited for the rollback.
     assert_eq!(fixture.boots(), [1, 4, 2]);

@@ -49,7 +49,8 @@ async fn broken_daemon_set_stops_upgrade() {
 
     objects::delete(&world.api::<StatefulSet>(), "db").await;
     objects::delete(&world.api::<Deployment>(), "web").await;
-    let spec = json!({"image": BAD_IMAGE, "workloadTimeoutSeconds": 20});
+    let spec =
+        json!({"image": BAD_IMAGE, "workloadTimeoutSeconds": 20, "rollbackOnFailure": false});
     fixture.upgrade("bad", spec).await;
     let status = world.finished("bad").await;
     assert_eq!(status.phase, Some(UpgradePhase::Failed), "{status:#?}");

@@ -105,6 +105,7 @@ impl Machine {
         let outcome = match words[..] {
             [_, "upgrade", step, options] => Some(self.upgrade(step, options, release.unwrap())),
             [_, "rollback", step, scope] => Some(self.roll_back(step, scope)),
+            [.., "cancel", _] => Some(Ok(self.cancel())),
             _ => None,
         };
         let (phase, ready, state) = match outcome {
@@ -170,6 +171,13 @@ impl Machine {
             }
             _ => Ok(report(UpgradeCode::Upgraded, "")),
         }
+    }
+
+    fn cancel(&mut self) -> StepResult {
+        if self.active != self.running {
+            self.next_boot = Slot::Passive;
+        }
+        StepResult::plain("The node boots its running system next.")
     }
 
     fn roll_back(&mut self, step: &str, scope: &str) -> Result<StepResult, StepResult> {

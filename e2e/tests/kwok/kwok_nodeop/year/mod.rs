@@ -30,7 +30,7 @@ use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::{World, cluster};
+use super::{World, start_cluster};
 use machine::Machine;
 use publisher::{Publisher, Quality, REPOSITORY, Release};
 
@@ -96,12 +96,12 @@ struct Year {
 impl Year {
     /// Creates three nodes that run the first release, and an upgrade with this tag of it.
     async fn new(tag: &str) -> Self {
-        let world = World::new(cluster().await, "played-year").await;
+        let world = World::new(&start_cluster().await, "played-year").await;
         let mut publisher = Publisher::default();
         let first = publisher.push(Quality::Good);
         let nodes = world.nodes(3, &[]).await.into_iter();
         let spec = json!({
-            "image": format!("{REPOSITORY}:{tag}"), "rollbackOnFailure": true,
+            "image": format!("{REPOSITORY}:{tag}"),
             "nodeSelector": {"matchLabels": {LABEL: world.name()}},
         });
         world
