@@ -10,9 +10,9 @@ use serde_json::json;
 
 use crate::nodeop::FIXED_FIELDS;
 use crate::schema::edit::fixed;
-use crate::{NodeOp, NodeOpUpgrade, OSArtifact};
+use crate::{NodeConfig, NodeOp, NodeOpUpgrade, OSArtifact};
 
-/// Returns all CustomResourceDefinitions in the order NodeOp, NodeOpUpgrade, OSArtifact.
+/// Returns the CustomResourceDefinitions of NodeOp, NodeOpUpgrade, OSArtifact and NodeConfig.
 pub fn all() -> Vec<CustomResourceDefinition> {
     let mut all = described();
     for crd in &mut all {
@@ -33,9 +33,14 @@ pub fn described() -> Vec<CustomResourceDefinition> {
         let rules = schema.x_kubernetes_validations.get_or_insert_default();
         rules.extend(fixed(FIXED_FIELDS));
     });
-    [node_op, NodeOpUpgrade::crd(), OSArtifact::crd()]
-        .map(finish)
-        .into()
+    [
+        node_op,
+        NodeOpUpgrade::crd(),
+        OSArtifact::crd(),
+        NodeConfig::crd(),
+    ]
+    .map(finish)
+    .into()
 }
 
 /// Replaces the schema of the node entries with a description. Otherwise, the API server would

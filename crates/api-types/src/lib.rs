@@ -1,4 +1,4 @@
-//! The operator's API: its three custom resources, and every name that clients depend on. The
+//! The operator's API: its four custom resources, and every name that clients depend on. The
 //! controllers, the node agent and the kubectl plugin share these types and coordinate through
 //! nothing else. The crate contains no client and no controller logic.
 //!
@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | [`nodeop`] | [`NodeOp`], which runs a command on each selected node |
 //! | [`nodeopupgrade`] | [`NodeOpUpgrade`], which upgrades nodes through a NodeOp |
+//! | [`nodeconfig`] | [`NodeConfig`], which puts a cloud config on nodes through a NodeOp |
 //! | [`osartifact`] | [`OSArtifact`], which builds bootable images |
 //! | [`rollout`] | the fields that control when nodes start, shared by NodeOps and upgrades |
 //! | [`baseline`] | what worked before the reboots, and is compared afterwards |
@@ -56,6 +57,7 @@ pub mod names;
 pub mod next_boot;
 mod node;
 mod node_reason;
+pub mod nodeconfig;
 pub mod nodeop;
 pub mod nodeopupgrade;
 mod operation_reason;
@@ -71,6 +73,7 @@ pub mod text;
 pub use concurrency::NodeCount;
 pub use image_reference::ImageReference;
 pub use node::{NodeExt, identifier};
+pub use nodeconfig::{NodeConfig, NodeConfigSpec, NodeConfigStatus};
 pub use nodeop::{NodeOp, NodeOpSpec, NodeOpStatus};
 pub use nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeSpec, NodeOpUpgradeStatus};
 pub use osartifact::{OSArtifact, OSArtifactSpec, OSArtifactStatus};

@@ -78,6 +78,13 @@ pub const LEASES_OF_GO_OPERATOR: [&str; 2] =
 
 // The remaining names are our own.
 
+/// Label on a NodeOp that a NodeConfig created: the name of the NodeConfig.
+pub const LABEL_NODECONFIG: &str = "operator.kairos.io/nodeconfig";
+
+/// Annotation on the NodeOp of a NodeConfig: the request for which it was created. The value is
+/// internal.
+pub const ANNOTATION_CONFIG_REQUEST: &str = "operator.kairos.io/config-request";
+
 /// Annotation on a Node: the workloads that were Ready there before an operation claimed it, as
 /// JSON. After a failure, it stays until an operation that reboots the node succeeds.
 pub const ANNOTATION_WORKLOADS: &str = "operator.kairos.io/workloads";
@@ -94,8 +101,8 @@ pub const LABEL_OPERATION: &str = "operator.kairos.io/operation";
 /// reboots the node.
 pub const ANNOTATION_DO_NOT_DISRUPT: &str = "operator.kairos.io/do-not-disrupt";
 
-/// Annotation on a NodeOpUpgrade, set by users: any new value lets the nodes that did not succeed
-/// try again. If the upgrade has completed, the preflight checks all nodes again.
+/// Annotation on a NodeOpUpgrade or NodeConfig, set by users: any new value lets the nodes that did
+/// not succeed try again. If all nodes have completed, the preflight checks them again.
 pub const ANNOTATION_RETRY_NODES: &str = "operator.kairos.io/retry";
 
 /// Annotation on a NodeOpUpgrade: what `kubectl kairos upgrade --latest` remembers between its

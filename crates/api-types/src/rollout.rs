@@ -163,7 +163,7 @@ pub struct HealthCheck {
 
 // The API server estimates the cost of this rule for megabytes of text, so a list of values is
 // cheaper than a regular expression.
-fn count_schema(_: &mut SchemaGenerator) -> Schema {
+pub(crate) fn count_schema(_: &mut SchemaGenerator) -> Schema {
     let quoted: Vec<String> = (1..=100).map(|percent| format!("'{percent}%'")).collect();
     let percentages = quoted.join(", ");
     json_schema!({

@@ -333,7 +333,7 @@ fn printer_columns_match_field_types() {
 #[test]
 fn default_status_makes_flux_wait() {
     let status = |kind| schema_of(kind)["properties"]["status"].clone();
-    for kind in ["NodeOp", "NodeOpUpgrade", "OSArtifact"] {
+    for kind in ["NodeOp", "NodeOpUpgrade", "OSArtifact", "NodeConfig"] {
         assert_eq!(status(kind)["default"]["observedGeneration"], -1, "{kind}");
     }
 }

@@ -1,19 +1,19 @@
-//! Drain options of an upgrade: those of a NodeOp with different defaults, because the node reboots
-//! anyway.
+//! Drain options of an upgrade or a NodeConfig: those of a NodeOp with different defaults, because
+//! the node reboots anyway.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::nodeop::DrainOptions;
 
-/// Options for evicting Pods from a node before its upgrade. Evictions respect
+/// Options for evicting Pods from a node that will reboot. Evictions respect
 /// PodDisruptionBudgets. Pods that these options do not allow to be evicted restart in place when
 /// their PodDisruptionBudget allows it. So do Pods that fit no other node, unless an eviction
 /// helps, as it does for a replica that can be spared. The node's status lists the Pods that stay.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct UpgradeDrainOptions {
-    /// Evict the node's Pods before the upgrade.
+    /// Evict the node's Pods before it is changed.
     pub enabled: bool,
 
     /// Also evict Pods that are not managed by a controller. If false, they restart in place when
