@@ -178,6 +178,7 @@ impl World {
             gateway: self.gateway(name),
             obsolete,
             fallback_owner: watchdog.fallback_owner,
+            trial: rules::Trial::Passed,
             is_cancelled: self.is_change_cancelled(name),
             // Nobody upgrades a machine of the model by hand.
             is_upgrading: false,
@@ -204,7 +205,7 @@ impl World {
         let watchdog = self.watchdog(name);
         match action {
             Action::Record(verification) => watchdog.verification = Some(verification),
-            Action::Announce { .. } => {}
+            Action::Announce { .. } | Action::Judge | Action::BootAgain => {}
             Action::SetPrecaution => {
                 watchdog
                     .fallback_owner

@@ -27,7 +27,8 @@ use super::cluster::Node;
 use super::fallback::{Fallback, PreviousImage};
 use super::gateway;
 use super::rules::{
-    Action, MAX_BOOTS, NodeState, Observation, Problem, Reason, Subject, Timeouts, restores_at_boot,
+    Action, MAX_BOOTS, NodeState, Observation, Problem, Reason, Subject, Timeouts, Trial,
+    restores_at_boot,
 };
 use crate::host::configuration::{self, Marker};
 use crate::host::files::{OEM, PERSISTENT, unless_missing, write_atomically};
@@ -150,6 +151,7 @@ impl<'a> Guard<'a> {
             gateway,
             obsolete: self.obsolete(),
             fallback_owner,
+            trial: Trial::Passed,
             is_cancelled: self.has(Marker::Cancelled),
             is_upgrading: self
                 .fallback
@@ -261,6 +263,7 @@ impl<'a> Guard<'a> {
             Action::ForgetBoot => {
                 self.write_note(Note::Boots, &self.other_boots());
             }
+            Action::Judge | Action::BootAgain => {}
             Action::FallBack(problem) => return self.fall_back(problem).map(ControlFlow::Break),
             Action::Restore => return self.restore_without_reboot().map(ControlFlow::Break),
             Action::Retire(reason) => return self.retire(reason).map(ControlFlow::Break),

@@ -15,6 +15,12 @@
 //! A NodeOp's change is verified by a Pod that confirms it. If it is cancelled instead, or the node
 //! loses the NodeOp's claim, a node that has joined restores its files at once, without a reboot.
 //!
+//! A changed cloud config gets a *trial* of two boots, each with both timeouts. Kairos runs the
+//! *late stages* `boot` and `network` beside the kubelet, so the first boot only writes their files,
+//! and the second one uses them. In each, the watchdog waits until the node has joined with the
+//! claim and those stages have ended, and then judges the cloud config. Only the second verdict
+//! lets a Pod confirm the change.
+//!
 //! Suppose that the API server is down from minute 20 to minute 40, and that the node is Ready at
 //! minute 41. At minute 40 it is overdue, but the API server has only just begun to say so. Without
 //! the grace period, a good image would fall back.
@@ -55,6 +61,26 @@ pub enum Subject {
     ConfigurationBeforeReboot,
     /// A NodeOp's change, in a later boot.
     Configuration,
+    /// Like [`Self::Configuration`], for a changed cloud config that has not passed both boots.
+    CloudConfig {
+        /// `true` in every boot after [`Action::BootAgain`].
+        is_second_boot: bool,
+    },
+}
+
+/// How far a changed cloud config has got in this boot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trial {
+    /// A late stage is queued or running.
+    Running,
+    /// Only another file's step keeps a stage running, and that stage hung before the change too.
+    RunningAsBefore,
+    /// The late stages have ended.
+    Ended,
+    /// [`Action::Judge`] has found nothing.
+    Passed,
+    /// [`Action::Judge`] has found a mistake in the file, or a step that has failed.
+    Failed,
 }
 
 /// What the API server says about the Node.
@@ -83,6 +109,8 @@ pub struct Observation {
     /// Who has set the boot variables that select the previous image, in this boot. `None` also if
     /// a later upgrade has taken them over.
     pub fallback_owner: Option<FallbackOwner>,
+    /// Counts only for [`Subject::CloudConfig`].
+    pub trial: Trial,
     /// `true` if a Pod has cancelled a NodeOp's change.
     pub is_cancelled: bool,
     /// `true` while an administrator upgrades the node by hand.
@@ -106,6 +134,12 @@ pub enum Problem {
     /// Like [`Self::Restarted`], and the timer has caused a restart.
     #[strum(to_string = "has hung early in its boot")]
     Hung,
+    /// The timeout of the verification has expired while a late stage was running.
+    #[strum(to_string = "has not finished the stages of its boot")]
+    Unfinished,
+    /// The trial of a cloud config has failed.
+    #[strum(to_string = "has found an error")]
+    Rejected,
 }
 
 /// Why the watchdog removes itself. It is displayed as a clause for the console.
@@ -153,6 +187,11 @@ pub enum Action {
     ClearPrecaution,
     /// Removes this boot from those that count against the image.
     ForgetBoot,
+    /// Decides between [`Trial::Passed`] and [`Trial::Failed`]. Once the second boot has passed, a
+    /// Pod may confirm the change.
+    Judge,
+    /// Starts the second boot, and ends the process. This boot no longer counts against the change.
+    BootAgain,
     /// Undoes the change, reboots, and ends the process.
     FallBack(Problem),
     /// Undoes a NodeOp's change without a reboot, removes the hooks, and ends the process.
@@ -171,7 +210,7 @@ enum Deadline {
 }
 
 /// Returns `true` if a node restores its configuration before systemd starts. `boots` includes the
-/// boot of the command, and this one.
+/// boot of the command and this one, but not one that [`Action::BootAgain`] has ended.
 pub fn restores_at_boot(boots: usize) -> bool {
     boots > 1 + MAX_BOOTS
 }
@@ -224,7 +263,7 @@ impl Watchdog {
         self.remember(node, seen.gateway, now);
 
         let mut actions = Vec::from_iter(self.record(node));
-        match self.deadline(node) {
+        match self.deadline(node, seen.trial) {
             Some(Deadline::Keep(due)) if now >= due => {
                 actions.extend(end(seen, Action::Retire(Reason::Verified)));
                 return actions;
@@ -237,6 +276,10 @@ impl Watchdog {
                 return actions;
             }
             Some(Deadline::Keep(..) | Deadline::Undo(..)) | None => {}
+        }
+        // Only the claim allows a reboot, and a shutdown ends the stages early.
+        if node == NodeState::Pending && !seen.is_stopping {
+            actions.extend(self.continue_trial(seen.trial, now));
         }
         // An orderly reboot of a verified node is no crash.
         if seen.is_stopping && self.is_verified {
@@ -332,8 +375,24 @@ impl Watchdog {
         }
     }
 
+    /// Returns what is due for a changed cloud config on a node that has joined with the claim.
+    fn continue_trial(&self, trial: Trial, now: Uptime) -> Option<Action> {
+        let Subject::CloudConfig { is_second_boot } = self.subject else {
+            return None;
+        };
+        // The other half is left for the confirmation.
+        let has_waited = now >= self.first_pending? + u64::from(self.timeouts.verify) / 2;
+        match trial {
+            Trial::Running => None,
+            Trial::RunningAsBefore => has_waited.then_some(Action::Judge),
+            Trial::Ended => Some(Action::Judge),
+            Trial::Passed => (!is_second_boot).then_some(Action::BootAgain),
+            Trial::Failed => Some(Action::FallBack(Problem::Rejected)),
+        }
+    }
+
     /// Returns `None` if the node may stay in this state for as long as it likes.
-    fn deadline(&self, node: NodeState) -> Option<Deadline> {
+    fn deadline(&self, node: NodeState, trial: Trial) -> Option<Deadline> {
         // systemd-boot has no variable for a precaution, and stops counting once systemd has
         // started. So the boot that GRUB would give to the previous image ends at once.
         if self.boots_with(Loader::SystemdBoot) > MAX_BOOTS {
@@ -364,7 +423,11 @@ impl Watchdog {
                 // because a control plane may restart in a loop.
                 let timeout = self.first_pending? + verify;
                 let due = (self.last_away + grace).clamp(timeout, timeout + verify);
-                Deadline::Undo(due, Problem::NotVerified)
+                let problem = match (self.subject, trial) {
+                    (Subject::CloudConfig { .. }, Trial::Running) => Problem::Unfinished,
+                    _ => Problem::NotVerified,
+                };
+                Deadline::Undo(due, problem)
             }
             NodeState::Released => {
                 Deadline::Keep(self.last_away.max(self.last_without_gateway) + grace)

@@ -47,7 +47,11 @@ impl Poll {
 fn ends_process(action: &Action) -> bool {
     matches!(
         action,
-        Action::FallBack(_) | Action::Restore | Action::Retire(_) | Action::Exit
+        Action::FallBack(_)
+            | Action::BootAgain
+            | Action::Restore
+            | Action::Retire(_)
+            | Action::Exit
     )
 }
 
@@ -122,17 +126,29 @@ fn subject() -> impl Strategy<Value = Subject> {
 fn undisturbed(states: &[NodeState]) -> impl Strategy<Value = Observation> + use<> {
     let gateways = vec![None, None, Some(Gateway::Reachable), Some(Gateway::Lost)];
     let owners = vec![None, Some(FallbackOwner::Watchdog)];
-    (select(states.to_vec()), select(gateways), select(owners)).prop_map(
-        |(node, gateway, fallback_owner)| Observation {
+    let trials = vec![
+        Trial::Running,
+        Trial::RunningAsBefore,
+        Trial::Ended,
+        Trial::Passed,
+        Trial::Failed,
+    ];
+    (
+        select(states.to_vec()),
+        select(gateways),
+        select(owners),
+        select(trials),
+    )
+        .prop_map(|(node, gateway, fallback_owner, trial)| Observation {
             node,
             gateway,
             obsolete: None,
             fallback_owner,
+            trial,
             is_cancelled: false,
             is_upgrading: false,
             is_stopping: false,
-        },
-    )
+        })
 }
 
 fn any_observation() -> impl Strategy<Value = Observation> {
@@ -284,6 +300,44 @@ proptest! {
                 && (seen.node == Released || seen.node == Pending && seen.is_cancelled && has_gateway);
             prop_assert_eq!(actions == [Action::Restore], is_due);
             prop_assert!(is_image || !actions.contains(&Action::Retire(Reason::Verified)));
+        }
+    }
+
+    #[test]
+    fn trial_continues_only_with_claim_and_after_late_stages(
+        mut story in story(any_observation()),
+        is_second_boot: bool,
+    ) {
+        let is_of_trial = |action: &Action| {
+            matches!(
+                action,
+                Action::Judge | Action::BootAgain | Action::FallBack(Problem::Rejected)
+            )
+        };
+        prop_assert!(!story.play().iter().flat_map(|poll| &poll.actions).any(is_of_trial));
+
+        story.subject = Subject::CloudConfig { is_second_boot };
+        let mut joined = None;
+        for poll in story.play() {
+            let seen = poll.seen;
+            let is_claimed = poll.is_connected() && seen.node == Pending;
+            let waited = if is_claimed { poll.now - *joined.get_or_insert(poll.now) } else { 0 };
+            if let Some(problem @ (Problem::NotVerified | Problem::Unfinished)) = poll.problem() {
+                prop_assert!(waited >= story.verify());
+                prop_assert_eq!(problem == Problem::Unfinished, seen.trial == Trial::Running);
+                continue;
+            }
+            let may_act =
+                is_claimed && !seen.is_cancelled && !seen.is_stopping && seen.obsolete.is_none();
+            let expected = match seen.trial {
+                Trial::Ended => Some(Action::Judge),
+                Trial::RunningAsBefore if waited >= story.verify() / 2 => Some(Action::Judge),
+                Trial::Passed if !is_second_boot => Some(Action::BootAgain),
+                Trial::Failed => Some(Action::FallBack(Problem::Rejected)),
+                _ => None,
+            };
+            let found = poll.actions.iter().copied().find(is_of_trial);
+            prop_assert_eq!(found, expected.filter(|_| may_act));
         }
     }
 
