@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// Returns `stored` as a `T`. If that fails, returns `required` with those fields of `stored` that
 /// `T` can read. `required` is an object with the fields that `T` needs.
-pub(crate) fn readable_fields<T: DeserializeOwned>(stored: &Value, required: Value) -> Option<T> {
+pub fn readable_fields<T: DeserializeOwned>(stored: &Value, required: Value) -> Option<T> {
     if let Ok(whole) = T::deserialize(stored) {
         return Some(whole);
     }

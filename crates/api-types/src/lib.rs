@@ -51,7 +51,7 @@ pub mod crds;
 pub mod detection;
 pub mod finished;
 mod image_reference;
-mod lenient;
+pub mod lenient;
 pub mod monitoring;
 pub mod names;
 pub mod next_boot;

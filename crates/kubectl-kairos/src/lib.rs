@@ -37,7 +37,7 @@ pub async fn run() -> ExitCode {
     {
         completion::complete(args.collect()).await
     } else {
-        dispatch(Cli::parse()).await
+        Box::pin(dispatch(Cli::parse())).await
     };
     result.unwrap_or_else(|error| {
         // The reader of the output has exited, as in `kubectl kairos status NAME | head`.

@@ -10,3 +10,4 @@ pub(crate) mod inventory;
 pub(crate) mod object;
 pub(crate) mod operation;
 pub(crate) mod pace;
+pub(crate) mod spec;

@@ -148,7 +148,7 @@ pub(crate) fn detected_node(name: &str, boot_state: &str, digest: Option<&str>) 
 pub(crate) fn completed_upgrade() -> Operation {
     let mut upgrade = operation("Completed", &[("a".to_owned(), node("Completed", ""))]);
     upgrade.kind = Kind::Upgrade;
-    upgrade.spec = json!({"image": "os:1.0.0"});
+    upgrade.spec = json!({"image": "os:1.0.0"}).into();
     let image = json!({"name": "os:1.0.0", "digest": "sha256:a"});
     upgrade.status.image = serde_json::from_value(image).unwrap();
     upgrade

@@ -15,6 +15,7 @@ use crate::state::controller::{Controller, Installation, may_restart_controllers
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::{Kind, Operation};
+use crate::state::spec::OperationSpec;
 
 /// Parses NAME or KIND/NAME. Returns the kinds among `kinds` that it may refer to, and the name.
 /// KIND may include its API group, as kubectl prints it.
@@ -248,15 +249,13 @@ pub(crate) async fn inventory(
         }
         _ => None,
     };
-    let spec = node_op
-        .as_ref()
-        .map_or(&operation.spec, |found| &found.data["spec"]);
+    let spec = node_op.as_ref().map(OperationSpec::from_object);
     Ok(Inventory::new(
         nodes
             .into_iter()
             .map(|node| (node.name_any(), node))
             .collect(),
-        spec,
+        spec.as_ref().unwrap_or(&operation.spec),
     ))
 }
 

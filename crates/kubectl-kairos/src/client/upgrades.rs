@@ -15,6 +15,7 @@ use crate::request::explain::Inaccessible;
 use crate::request::rbac::Permissions;
 use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::{Kind, Operation};
+use crate::state::spec::OperationSpec;
 
 /// The `generateName` of the upgrades that `--preview` creates.
 pub(crate) const PREVIEW_PREFIX: &str = "preview-";
@@ -35,7 +36,7 @@ pub(crate) enum Subject {
 
 impl Subject {
     fn matches(self, operation: &Operation) -> bool {
-        let is_paused = operation.spec["paused"] == true;
+        let is_paused = operation.spec.paused;
         match self {
             Self::Running => !operation.is_finished() && !is_paused,
             Self::Paused => !operation.is_finished() && is_paused,
@@ -93,7 +94,7 @@ fn parse(kind: Kind, object: DynamicObject) -> Option<Operation> {
 /// upgrade.
 fn is_preview(upgrade: &DynamicObject) -> bool {
     upgrade.metadata.generate_name.as_deref() == Some(PREVIEW_PREFIX)
-        && upgrade.data["spec"]["paused"] == true
+        && OperationSpec::from_object(upgrade).paused
 }
 
 /// Returns the name that the user gave, or else KIND/NAME of the only operation that the command

@@ -48,7 +48,7 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
     ensure!(
         operation.kind == Kind::Upgrade
             || !operation.is_finished()
-            || operation.spec["includeNewNodes"] == true,
+            || operation.spec.include_new_nodes,
         "{operation} is already finished"
     );
     Ok(())
@@ -61,7 +61,7 @@ fn describe(operation: &Operation, action: Action) -> &'static str {
             "paused. It has finished, so this holds back only a retry, an edit or new nodes."
         }
         Action::Pause => "paused. No further node starts or reboots.",
-        Action::Resume if operation.spec["paused"] == true => "resumed",
+        Action::Resume if operation.spec.paused => "resumed",
         Action::Resume => "is not paused",
     }
 }
@@ -81,7 +81,7 @@ pub(crate) async fn run(
     let operation = find::operation(&connection, &name).await?;
     check(&operation)?;
     let metadata = find::metadata(&connection, operation.kind, operation.name()).await?;
-    let is_paused = operation.spec["paused"] == true;
+    let is_paused = operation.spec.paused;
     let paused = match action {
         Action::Pause => json!(true),
         Action::Resume => {
@@ -123,7 +123,7 @@ mod tests {
         let mut running = operation("Running", &[]);
         assert!(describe(&running, Action::Pause).contains("No further node"));
         assert_eq!(describe(&running, Action::Resume), "is not paused");
-        running.spec = json!({"paused": true});
+        running.spec = json!({"paused": true}).into();
         assert_eq!(describe(&running, Action::Resume), "resumed");
         let finished = operation("Failed", &[]);
         assert!(describe(&finished, Action::Pause).contains("only a retry"));
@@ -134,7 +134,7 @@ mod tests {
         let mut finished = operation("Completed", &[]);
         assert!(check(&finished).is_err());
         let mut following = finished.clone();
-        following.spec = json!({"includeNewNodes": true});
+        following.spec = json!({"includeNewNodes": true}).into();
         assert!(check(&following).is_ok());
         finished.kind = Kind::Upgrade;
         assert!(check(&finished).is_ok());

@@ -94,7 +94,7 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
 
 /// Returns `true` if a retry lets the preflight decide again which nodes are done.
 fn checks_all_nodes(operation: &Operation) -> bool {
-    drift::is_current_upgrade(operation) && operation.spec["force"] != true
+    drift::is_current_upgrade(operation) && !operation.spec.force
 }
 
 /// Says what the retry does, as a clause that follows the name of the operation. Only the
@@ -146,7 +146,7 @@ fn ensure_first_retry(previous: &Operation, node_ops: &[Operation]) -> anyhow::R
 /// Returns a NodeOp for the nodes on which `previous` did not succeed: the nodes that failed,
 /// whatever their labels are now, and the nodes that never started.
 fn node_op(previous: &Operation) -> anyhow::Result<Value> {
-    let mut spec: NodeOpSpec = serde_json::from_value(previous.spec.clone())?;
+    let mut spec: NodeOpSpec = serde_json::from_value(previous.spec.stored.clone())?;
     spec.paused = false;
     // If the previous NodeOp still includes new nodes, the retry must not, or a new node would run
     // the command twice.
@@ -264,7 +264,7 @@ mod tests {
         check(&upgrade).unwrap();
         let effect = describe(&upgrade, &[detected_node("a", "passive", None)]);
         assert!(effect.contains("reinstalls the image on a,"), "{effect}");
-        upgrade.spec["force"] = json!(true);
+        upgrade.spec.force = true;
         assert!(check(&upgrade).is_err());
     }
 
@@ -324,7 +324,7 @@ mod tests {
     fn digest_is_kept_after_success() {
         for (phase, expected) in [("Completed", "tool:1@sha256:a"), ("Failed", "tool:1")] {
             let mut previous = operation("Failed", &[("worker-1".to_owned(), node(phase, ""))]);
-            previous.spec = json!({"command": ["run"], "image": "tool:1"});
+            previous.spec.stored = json!({"command": ["run"], "image": "tool:1"});
             let image = json!({"name": "tool:1", "digest": "sha256:a"});
             previous.status.image = serde_json::from_value(image).unwrap();
             assert_eq!(node_op(&previous).unwrap()["spec"]["image"], expected);
@@ -334,7 +334,7 @@ mod tests {
     #[test]
     fn new_node_op_keeps_drain_defaults() {
         let mut previous = operation("Failed", &[("a".to_owned(), node("Failed", ""))]);
-        previous.spec = json!({"command": ["true"]});
+        previous.spec.stored = json!({"command": ["true"]});
         let annotation = (ANNOTATION_DRAIN_DEFAULTS.to_owned(), "upgrade".to_owned());
         previous.metadata.annotations = Some([annotation].into());
         let annotations = &node_op(&previous).unwrap()["metadata"]["annotations"];
@@ -349,7 +349,7 @@ mod tests {
         ];
         let mut previous = operation("Failed", &nodes);
         previous.metadata.uid = Some("u".to_owned());
-        previous.spec = json!({
+        previous.spec.stored = json!({
             "command": ["run"], "nodeSelector": {"matchLabels": {"site": "a"}}, "paused": true,
             "includeNodes": ["worker-1", "worker-3"], "excludeNodes": ["worker-4"],
         });
@@ -359,7 +359,7 @@ mod tests {
             json!({"generateName": "op-", "annotations": {ANNOTATION_RETRY_OF: "u"}})
         );
         let spec: NodeOpSpec = serde_json::from_value(retried["spec"].clone()).unwrap();
-        let selector = serde_json::from_value(previous.spec["nodeSelector"].take()).unwrap();
+        let selector = serde_json::from_value(previous.spec.stored["nodeSelector"].take()).unwrap();
         assert_eq!((spec.node_selector, spec.paused), (selector, false));
         assert_eq!(spec.include_nodes, ["worker-3", "worker-2"]);
         assert_eq!(spec.exclude_nodes, ["worker-4", "worker-1"]);

@@ -39,6 +39,7 @@ use crate::request::selector;
 use crate::state::gitops;
 use crate::state::object::ObjectKind;
 use crate::state::operation::{Kind, Operation};
+use crate::state::spec::OperationSpec;
 use crate::updater::record::UpdateRecord;
 use crate::updater::{self, Action, LatestFlags};
 
@@ -258,7 +259,7 @@ pub(crate) async fn run(
     let nodes = connection.nodes().await.ok();
     terminal::print(&[
         format!("nodeopupgrade/{name} created"),
-        format!("  {}", edit::selection(&requested, nodes.as_deref())),
+        format!("  {}", edit::selection(&requested.into(), nodes.as_deref())),
     ])?;
     if arguments.detach {
         return Ok(ExitCode::SUCCESS);
@@ -326,7 +327,7 @@ async fn update(
     if !arguments.preview {
         ensure_unmanaged(connection, upgrade).await?;
     }
-    let selector = &edit::edited_spec(&upgrade.spec, &requested)["nodeSelector"];
+    let selector = &edit::edited_spec(&upgrade.spec.stored, &requested).node_selector;
     let now = Timestamp::now();
     let plan = updater::plan(
         connection,
@@ -394,8 +395,8 @@ async fn edit_upgrade(
     requested: &Value,
     record: Option<&UpdateRecord>,
 ) -> anyhow::Result<ExitCode> {
-    let spec = edit::edited_spec(&upgrade.spec, requested);
-    let patch = difference(&upgrade.spec, &spec);
+    let spec = edit::edited_spec(&upgrade.spec.stored, requested);
+    let patch = difference(&upgrade.spec.stored, &spec.stored);
     // Not every user may list the nodes.
     let nodes = connection.nodes().await.ok();
     let outcome = match &patch {
@@ -415,7 +416,7 @@ async fn edit_upgrade(
             "edited"
         }
     };
-    let details: Vec<String> = edit::differences(&upgrade.spec, &spec)
+    let details: Vec<String> = edit::differences(&upgrade.spec.stored, &spec.stored)
         .into_iter()
         .chain([edit::selection(&spec, nodes.as_deref())])
         .map(|line| format!("  {line}"))
@@ -447,21 +448,21 @@ async fn ensure_unmanaged(connection: &Connection, upgrade: &Operation) -> anyho
 }
 
 /// Returns why the upgrade may not do what the user expects of the edited spec.
-fn notes(connection: &Connection, upgrade: &Operation, spec: &Value) -> Vec<String> {
+fn notes(connection: &Connection, upgrade: &Operation, spec: &OperationSpec) -> Vec<String> {
     let command = |verb| connection.command(&format!("kubectl kairos {verb} {}", upgrade.name()));
     let mut notes = Vec::new();
-    if spec["paused"] == true {
+    if spec.paused {
         notes.push(format!(
             "The upgrade stays paused. To continue, run {}.",
             command("resume")
         ));
     }
-    if spec["upgradeActive"] == false {
+    if !spec.upgrades_active() {
         notes.push(
             "spec.upgradeActive is false, so only the recovery system is upgraded.".to_owned(),
         );
     }
-    if *spec != upgrade.spec {
+    if spec.stored != upgrade.spec.stored {
         return notes;
     }
     if upgrade.phase() == Some(UpgradePhase::Failed) {
@@ -470,7 +471,7 @@ fn notes(connection: &Connection, upgrade: &Operation, spec: &Value) -> Vec<Stri
             command("retry")
         ));
     }
-    let image = spec["image"].as_str().unwrap_or_default();
+    let image = &spec.image;
     if ImageReference::new(image).digest().is_none() {
         notes.push(format!(
             "If the tag has moved, name the new digest: {image}@sha256:DIGEST"
@@ -605,7 +606,7 @@ async fn run_preflight(
 /// Returns `true` if a node that cannot pull the image may have a copy of it, as in a cluster
 /// without a registry.
 async fn may_use_copies(connection: &Connection, check: &Operation) -> bool {
-    let image = check.spec["image"].as_str().unwrap_or_default();
+    let image = check.image();
     for (name, node) in &check.status.node_statuses {
         if !node.phase.is_terminal() && find::may_have_image(connection, name, image).await {
             return true;

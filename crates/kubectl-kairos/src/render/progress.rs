@@ -50,7 +50,7 @@ pub(crate) fn changes(
             // Even with a `backoffLimit` of 0, a node shows Retrying until its Job has failed. Hide
             // that, because no retry follows.
             let is_failing =
-                node.reason == Some(NodeReason::Retrying) && after.spec["backoffLimit"] == 0;
+                node.reason == Some(NodeReason::Retrying) && after.spec.backoff_limit == Some(0);
             node.phase != NodePhase::Completed
                 && node.reason.is_some()
                 && !current.1.is_empty()
@@ -83,7 +83,7 @@ pub(crate) fn changes(
         let position = if after.is_finished() { lines.len() } else { 0 };
         lines.insert(position, format!("{after}: {}", after.phase_label()));
     }
-    let is_paused = |operation: &Operation| operation.spec["paused"] == true;
+    let is_paused = |operation: &Operation| operation.spec.paused;
     if only_problems && is_paused(after) && !before.is_some_and(is_paused) {
         lines.push(format!(
             "{after} is paused, so no further node starts until it is resumed"
@@ -403,7 +403,7 @@ mod tests {
     fn pause_is_announced_once() {
         let before = running_operation();
         let mut paused = before.clone();
-        paused.spec["paused"] = true.into();
+        paused.spec.paused = true;
         let lines = changes(Some(&before), &paused, Verbosity::Problems, at(0));
         assert!(
             lines.concat().starts_with("nodeop/op is paused"),

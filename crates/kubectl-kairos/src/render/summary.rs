@@ -111,7 +111,7 @@ pub(crate) fn drift<'a>(
         _ => "have",
     };
     // With `force`, the preflight cannot tell these nodes from the others.
-    let force = if upgrade.spec["force"] == true {
+    let force = if upgrade.spec.force {
         "set spec.force to false, and "
     } else {
         ""
@@ -186,7 +186,7 @@ mod tests {
                 node.metadata.labels = Some([label].into());
                 (name, node)
             });
-            let inventory = Inventory::new(nodes.collect(), &serde_json::Value::Null);
+            let inventory = Inventory::new(nodes.collect(), &serde_json::Value::Null.into());
             let mut operation = operation(phase, &[]);
             operation.kind = kind;
             let line = omitted_control_plane(&operation, &inventory);

@@ -524,7 +524,7 @@ mod tests {
                 (0..total)
                     .map(|index| cluster_node(&name(index), "v4.1.2"))
                     .collect(),
-                &json!({}),
+                &json!({}).into(),
             ),
         )
     }
@@ -558,7 +558,7 @@ mod tests {
         let node = json!({"metadata": {"name": "a", "annotations": annotations},
             "spec": {"unschedulable": true}, "status": {"nodeInfo": {"bootID": "boot-3"}}});
         let nodes = [("a".to_owned(), serde_json::from_value(node).unwrap())];
-        let inventory = Inventory::new(nodes.into(), &json!({}));
+        let inventory = Inventory::new(nodes.into(), &json!({}).into());
         let operation = operation("Failed", &[("a".to_owned(), NodeStatus::default())]);
         let text = plain(&render_operation(
             &operation,

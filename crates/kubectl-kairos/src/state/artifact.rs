@@ -8,15 +8,15 @@ use api_types::names::{ANNOTATION_REBUILD, ANNOTATION_RETRY};
 use api_types::osartifact::{ArtifactPhase, BuildReason, OSArtifactStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_runtime::conditions;
-use serde_json::Value;
 
 use crate::output::text::Severity;
+use crate::state::spec::ArtifactSpec;
 
-/// An OSArtifact. The spec is untyped, so that the status of an invalid one can still be shown.
+/// An OSArtifact.
 #[derive(Clone, Debug)]
 pub(crate) struct Artifact {
     pub metadata: ObjectMeta,
-    pub spec: Value,
+    pub spec: ArtifactSpec,
     pub status: OSArtifactStatus,
 }
 

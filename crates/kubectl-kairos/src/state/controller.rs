@@ -102,8 +102,8 @@ pub(crate) fn may_restart_controllers(object: &Object, now: Timestamp) -> bool {
         return false;
     };
     let stops_pods = operation.kind == Kind::Upgrade
-        || operation.spec["rebootOnSuccess"] == true
-        || operation.spec["drainOptions"]["enabled"] == true;
+        || operation.spec.reboot_on_success
+        || operation.spec.drain_options.enabled == Some(true);
     let status = &operation.status;
     stops_pods
         && status

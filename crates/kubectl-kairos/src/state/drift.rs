@@ -17,7 +17,7 @@ pub(crate) fn is_current_upgrade(operation: &Operation) -> bool {
     let accepted = status.accepted.as_ref();
     operation.kind == Kind::Upgrade
         && operation.phase() == Some(UpgradePhase::Completed)
-        && operation.spec["upgradeActive"] != false
+        && operation.spec.upgrades_active()
         && status.covered_by.is_none()
         && accepted.is_none_or(|accepted| accepted.superseded_by.is_none())
 }
@@ -52,8 +52,6 @@ pub(crate) fn drifted_nodes<'a>(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::testing::{completed_upgrade, detected_node};
 
@@ -80,7 +78,7 @@ mod tests {
         let changes: [fn(&mut Operation); 5] = [
             |upgrade| upgrade.kind = Kind::NodeOp,
             |upgrade| upgrade.status.phase = Some(UpgradePhase::Failed),
-            |upgrade| upgrade.spec["upgradeActive"] = json!(false),
+            |upgrade| upgrade.spec.upgrade_active = Some(false),
             |upgrade| upgrade.status.covered_by = Some("team/later".to_owned()),
             |upgrade| {
                 upgrade.status.accepted = serde_saphyr::from_str("supersededBy: a/b").unwrap();

@@ -10,9 +10,9 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
-use serde_json::Value;
 
 use crate::state::operation::Operation;
+use crate::state::spec::OperationSpec;
 
 /// The nodes of the cluster, and the fields of an operation that select among them.
 #[derive(Debug, Default)]
@@ -24,16 +24,14 @@ pub(crate) struct Inventory {
 }
 
 impl Inventory {
-    /// `spec` is that of a NodeOp or a NodeOpUpgrade.
-    pub(crate) fn new(nodes: BTreeMap<String, Node>, spec: &Value) -> Self {
-        let names = |field: &str| serde_json::from_value(spec[field].clone()).unwrap_or_default();
-        let selector = serde_json::from_value::<LabelSelector>(spec["nodeSelector"].clone());
+    pub(crate) fn new(nodes: BTreeMap<String, Node>, spec: &OperationSpec) -> Self {
+        let selector = serde_json::from_value::<LabelSelector>(spec.node_selector.clone());
         let selector = selector.ok().and_then(|selector| selector.try_into().ok());
         Self {
             nodes,
             selector: selector.unwrap_or_default(),
-            included: names("includeNodes"),
-            excluded: names("excludeNodes"),
+            included: spec.include_nodes.clone(),
+            excluded: spec.exclude_nodes.clone(),
         }
     }
 
@@ -138,7 +136,7 @@ mod tests {
             "nodeSelector": {"matchLabels": {"kairos.io/release": "v1"}},
             "includeNodes": ["included"], "excludeNodes": ["excluded"],
         });
-        let inventory = Inventory::new(nodes, &spec);
+        let inventory = Inventory::new(nodes, &spec.into());
         let mut running = operation("Running", &[("started".to_owned(), node("Running", ""))]);
         running.status.start_time = Some(Time(at(10)));
         for (total, expected) in [
@@ -162,11 +160,11 @@ mod tests {
             nodes.get_mut(name).unwrap().metadata.creation_timestamp = Some(Time(at(99)));
         }
         let spec = json!({"nodeSelector": {"matchLabels": {"kairos.io/release": "v1"}}});
-        let inventory = Inventory::new(nodes, &spec);
+        let inventory = Inventory::new(nodes, &spec.into());
         let mut done = operation("Completed", &[("old".to_owned(), node("Completed", ""))]);
         done.status.start_time = Some(Time(at(10)));
         assert_eq!(inventory.joined_later(&done), ["late"]);
-        done.spec = json!({"includeNewNodes": true});
+        done.spec = json!({"includeNewNodes": true}).into();
         assert_eq!(inventory.joined_later(&done), [""; 0]);
         let rollout = done.status.rollout.get_or_insert_default();
         rollout.new_nodes_excluded = Some("why".to_owned());

@@ -71,12 +71,12 @@ impl Object {
             ObjectKind::Operation(kind) => Self::Operation(Box::new(Operation {
                 kind,
                 metadata,
-                spec,
+                spec: spec.into(),
                 status: serde_json::from_value(status).with_context(failed)?,
             })),
             ObjectKind::Artifact => Self::Artifact(Box::new(Artifact {
                 metadata,
-                spec,
+                spec: spec.into(),
                 status: serde_json::from_value(status).with_context(failed)?,
             })),
         })

@@ -14,10 +14,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ApiResource;
 use operator_runtime::conditions;
-use serde_json::Value;
 
 use crate::output::text::{Severity, duration, plural, without_label};
 use crate::state::pace::Pace;
+use crate::state::spec::OperationSpec;
 
 /// Kind of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Kind {
 pub(crate) struct Operation {
     pub kind: Kind,
     pub metadata: ObjectMeta,
-    pub spec: Value,
+    pub spec: OperationSpec,
     /// Status of the object. Without a phase, its controller has not reconciled it yet.
     pub status: NodeOpUpgradeStatus,
 }
@@ -67,7 +67,7 @@ impl Operation {
 
     /// Returns `spec.image`, which every upgrade has.
     pub(crate) fn image(&self) -> &str {
-        self.spec["image"].as_str().unwrap_or_default()
+        &self.spec.image
     }
 
     /// Returns the phase, or `None` until the controller has written a status that still applies.
@@ -130,7 +130,7 @@ impl Operation {
 
     /// Returns `true` if a matching node that joins now would get the operation.
     pub(crate) fn includes_new_nodes(&self) -> bool {
-        self.spec["includeNewNodes"] == true && self.new_nodes_excluded().is_none()
+        self.spec.include_new_nodes && self.new_nodes_excluded().is_none()
     }
 
     /// Returns the name of the NodeOpUpgrade that created this NodeOp.
@@ -316,7 +316,7 @@ impl Operation {
             None => (Severity::Warning, "New"),
             Some(UpgradePhase::Failed) => (Severity::Error, "Failed"),
             Some(UpgradePhase::Completed) => (Severity::Success, "Completed"),
-            Some(_) if self.spec["paused"] == true => (Severity::Warning, "Paused"),
+            Some(_) if self.spec.paused => (Severity::Warning, "Paused"),
             Some(_) if self.is_rolling_back() => (Severity::Warning, "Rolling back"),
             Some(UpgradePhase::Initializing) => (Severity::Active, "Initializing"),
             Some(UpgradePhase::Pending) => (Severity::Active, "Pending"),

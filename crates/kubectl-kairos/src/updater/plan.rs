@@ -26,6 +26,7 @@ use super::record::{UpdateRecord, short_name};
 use super::versions::{self, Reading};
 use crate::output::text::duration;
 use crate::state::operation::Operation;
+use crate::state::spec::OperationSpec;
 
 /// Time from a failure on unchanged nodes until the next attempt.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_hours(24);
@@ -102,7 +103,7 @@ impl Stage {
              accept that."
         );
         ensure!(
-            upgrade.spec["paused"] != true || matches!(stage, Self::Completed | Self::Waiting),
+            !upgrade.spec.paused || matches!(stage, Self::Completed | Self::Waiting),
             "{upgrade} was paused after it had started a node. It gets no newer image until you \
              resume it. Run {}.",
             command("resume")
@@ -184,7 +185,7 @@ fn has_next_image(upgrade: &Operation) -> bool {
         .status
         .accepted
         .as_ref()
-        .is_some_and(|accepted| accepted.spec["image"] != upgrade.image())
+        .is_some_and(|accepted| OperationSpec::from(accepted.spec.clone()).image != upgrade.image())
 }
 
 /// Returns `true` if the upgrade was edited, has failed again or is in progress, so that a plan for
@@ -427,7 +428,7 @@ pub(super) fn decide(
                 "{image} was withdrawn, and a return to an earlier image could reboot nodes. \
                  {upgrade} {effect}. Wait for the next release, or set an image by hand."
             ));
-            if stage == Stage::Waiting && upgrade.spec["paused"] != true {
+            if stage == Stage::Waiting && !upgrade.spec.paused {
                 Action::Pause
             } else {
                 Action::Keep

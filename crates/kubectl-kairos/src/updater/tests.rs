@@ -40,7 +40,7 @@ fn hadron(name: &str, versions: &str) -> Node {
 
 fn completed(image: &str, history: &[&str]) -> Operation {
     let mut upgrade = operation("Completed", &[]);
-    upgrade.spec = json!({"image": image});
+    upgrade.spec = json!({"image": image}).into();
     let history = history
         .iter()
         .map(|image| json!({"image": image, "result": "Failed"}));
@@ -51,7 +51,7 @@ fn completed(image: &str, history: &[&str]) -> Operation {
 /// Returns an upgrade with the nodes and the history in this YAML. A finished one has ended at 0.
 fn upgrade(phase: &str, image: &str, status: &str) -> Operation {
     let mut upgrade = operation(phase, &[]);
-    upgrade.spec = json!({"image": image});
+    upgrade.spec = json!({"image": image}).into();
     let mut fields = json!(upgrade.status);
     let given: BTreeMap<String, Value> = serde_saphyr::from_str(status).unwrap();
     for (field, value) in given {
@@ -219,7 +219,8 @@ impl World {
     async fn apply(&self, upgrade: &mut Operation) {
         let plan = self.plan(upgrade).await.unwrap();
         upgrade.metadata.annotations = serde_json::from_value(plan.record.annotations()).unwrap();
-        upgrade.spec = json!({"image": plan.record.image, "paused": plan.action == Action::Pause});
+        upgrade.spec =
+            json!({"image": plan.record.image, "paused": plan.action == Action::Pause}).into();
     }
 }
 
@@ -378,7 +379,7 @@ async fn known_digest_is_not_set() {
 async fn pause_during_rollout_fails() {
     for (state, verb, part) in [("Completed", "fail", "resume"), ("Waiting", "set", DIGEST)] {
         let mut upgrade = operation("Running", &[("a".to_owned(), testing::node(state, ""))]);
-        upgrade.spec = json!({"image": "os:stable", "paused": true});
+        upgrade.spec = json!({"image": "os:stable", "paused": true}).into();
         check(&outcome(&upgrade, &[], "").await, verb, part);
     }
 }
@@ -408,7 +409,7 @@ async fn failed_or_started_upgrade_is_unchanged() {
         ("Completed", entry("Completed"), "set", DIGEST),
     ] {
         let mut upgrade = operation(phase, &[("a".to_owned(), entry)]);
-        upgrade.spec = json!({"image": "os:stable"});
+        upgrade.spec = json!({"image": "os:stable"}).into();
         check(&outcome(&upgrade, &[], "").await, verb, part);
         upgrade.status.observed_generation = Some(1);
         upgrade.metadata.generation = Some(2);
@@ -638,7 +639,7 @@ mod own_images {
                 world.apply(&mut upgrade).await;
                 assert_eq!(keeps(&upgrade), expected, "{phase} {tag}");
             }
-            upgrade.spec["image"] = json!("os:by-hand");
+            upgrade.spec.image = "os:by-hand".into();
             assert!(!keeps(&upgrade));
         }
     }
@@ -1011,7 +1012,7 @@ mod withdrawal {
         let mut upgrade = upgrade("Completed", "os:1.0.0", INSTALLED);
         let world = World::new("1.0.0 1.1.0");
         world.apply(&mut upgrade).await;
-        upgrade.spec["image"] = json!("os:1.0.0");
+        upgrade.spec.image = "os:1.0.0".into();
         check(
             &world.outcome(&upgrade).await,
             "keep",
@@ -1066,7 +1067,7 @@ mod failures {
         }
         let mut failed = upgrade("Failed", "os:1.0.0", &failed_with("BeforeFirstNodeFailed"));
         check(&world.outcome(&failed).await, "set", "os:1.1.0");
-        failed.spec["paused"] = json!(true);
+        failed.spec.paused = true;
         check(&world.outcome(&failed).await, "fail", "resume");
     }
 
@@ -1154,7 +1155,7 @@ mod failures {
     #[tokio::test]
     async fn fixed_image_that_waits_is_no_failure() {
         let mut upgrade = with_follower("Running", "{phase: Pending}");
-        upgrade.spec["image"] = json!("os:1.0.1");
+        upgrade.spec.image = "os:1.0.1".into();
         let plan = World::new("1.0.1").plan(&upgrade).await.unwrap();
         assert_eq!((plan.action, plan.errors), (Action::Keep, Vec::new()));
     }
@@ -1186,7 +1187,7 @@ mod failures {
                 [""; 0]
             );
 
-            updated.spec["image"] = json!(previous);
+            updated.spec.image = previous.into();
             for phase in ["Pending", "Completed"] {
                 updated.status = upgrade(phase, previous, &history).status;
                 let plan = world.plan(&updated).await.unwrap();

@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) fn manifest(artifact: &Artifact, image: &str) -> anyhow::Result<Value> {
     let typed = OSArtifact {
         metadata: artifact.metadata.clone(),
-        spec: serde_json::from_value(artifact.spec.clone())
+        spec: serde_json::from_value(artifact.spec.stored.clone())
             .with_context(|| format!("failed to read the spec of {artifact}"))?,
         status: None,
     };
@@ -150,7 +150,7 @@ mod tests {
     fn pod_mounts_volume_from_spec() {
         let nfs = json!({"server": "a", "path": "/b"});
         let mut built = artifact(&json!({}));
-        built.spec = json!({
+        built.spec.stored = json!({
             "artifacts": {"volume": "out"},
             "volumes": [{"name": "other"}, {"name": "out", "nfs": nfs}],
         });

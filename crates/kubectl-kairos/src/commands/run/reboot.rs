@@ -136,7 +136,7 @@ pub(super) fn is_rebooting(node_op: &Operation) -> bool {
     let status = &node_op.status;
     let reason =
         conditions::find(&status.conditions, types::PROGRESSING).and_then(Reason::from_condition);
-    let is_held = node_op.spec["paused"] == true
+    let is_held = node_op.spec.paused
         || node_op.blocker().is_some()
         || matches!(
             reason,
@@ -146,9 +146,7 @@ pub(super) fn is_rebooting(node_op: &Operation) -> bool {
         .node_statuses
         .values()
         .any(|node| node.phase == NodePhase::Running);
-    node_op.spec["rebootOnSuccess"] == true
-        && !node_op.is_finished()
-        && (has_node_in_progress || !is_held)
+    node_op.spec.reboot_on_success && !node_op.is_finished() && (has_node_in_progress || !is_held)
 }
 
 /// Returns why a reboot may start a system that is broken or unverified, as a clause about the
@@ -293,7 +291,7 @@ mod tests {
                 "reason": reason, "lastTransitionTime": at(0)}]);
             other.status.conditions = serde_json::from_value(conditions).unwrap();
             assert!(!is_rebooting(&other), "a plain command");
-            other.spec["rebootOnSuccess"] = json!(true);
+            other.spec.reboot_on_success = true;
             assert_eq!(is_rebooting(&other), expected, "{reason} {state}");
         }
     }

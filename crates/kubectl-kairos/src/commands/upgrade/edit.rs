@@ -11,10 +11,11 @@ use crate::output::text::{one_line, plural};
 use crate::render::summary::abbreviate_names;
 use crate::request::selector;
 use crate::state::operation::Operation;
+use crate::state::spec::OperationSpec;
 
 /// Returns the spec after the edit. Each field of `requested` replaces that of `before`, and null
 /// removes it.
-pub(super) fn edited_spec(before: &Value, requested: &Value) -> Value {
+pub(super) fn edited_spec(before: &Value, requested: &Value) -> OperationSpec {
     let mut spec = before.as_object().cloned().unwrap_or_default();
     // `allow` and `force` turn off checks, and were meant for the previous image.
     if requested["image"] != before["image"] {
@@ -36,7 +37,7 @@ pub(super) fn edited_spec(before: &Value, requested: &Value) -> Value {
         }
     }
     spec.retain(|_, value| !value.is_null());
-    Value::Object(spec)
+    Value::Object(spec).into()
 }
 
 /// Returns a line for each field that differs.
@@ -66,7 +67,7 @@ fn shown(field: &str, value: &Value) -> String {
 
 /// Returns the line that says which nodes a spec selects. `nodes` is `None` if they cannot be
 /// listed.
-pub(super) fn selection(spec: &Value, nodes: Option<&[Node]>) -> String {
+pub(super) fn selection(spec: &OperationSpec, nodes: Option<&[Node]>) -> String {
     let count = match nodes {
         Some(nodes) => {
             let selected = nodes.iter().filter(|node| selects(spec, node)).count();
@@ -77,22 +78,22 @@ pub(super) fn selection(spec: &Value, nodes: Option<&[Node]>) -> String {
     };
     one_line(&format!(
         "selects: {} ({count})",
-        selector::describe(&spec["nodeSelector"])
+        selector::describe(&spec.node_selector)
     ))
 }
 
-fn selects(spec: &Value, node: &Node) -> bool {
-    selector::matches(&spec["nodeSelector"], node.labels())
+fn selects(spec: &OperationSpec, node: &Node) -> bool {
+    selector::matches(&spec.node_selector, node.labels())
 }
 
 /// Fails if the new selector drops nodes that an unfinished upgrade has yet to upgrade.
 pub(super) fn ensure_nodes_stay(
     upgrade: &Operation,
-    spec: &Value,
+    spec: &OperationSpec,
     nodes: Option<&[Node]>,
 ) -> anyhow::Result<()> {
-    let selector = &spec["nodeSelector"];
-    if upgrade.is_finished() || selector.is_null() || *selector == upgrade.spec["nodeSelector"] {
+    let selector = &spec.node_selector;
+    if upgrade.is_finished() || selector.is_null() || *selector == upgrade.spec.node_selector {
         return Ok(());
     }
     let next_step = "Nothing was changed. Wait until it has finished, or create a second upgrade \
@@ -107,7 +108,7 @@ pub(super) fn ensure_nodes_stay(
         .filter(|name| {
             let entry = upgrade.status.node_statuses.get(name);
             let is_done = entry.is_some_and(|entry| entry.phase == NodePhase::Completed);
-            !is_done || upgrade.spec["upgradeRecovery"] == true
+            !is_done || upgrade.spec.upgrade_recovery
         })
         .collect();
     ensure!(
@@ -120,11 +121,10 @@ pub(super) fn ensure_nodes_stay(
 
 /// Returns the spec for a preview of the edit. The preview has no history, so its spec has to allow
 /// the return to an earlier image.
-pub(super) fn previewed_spec(upgrade: &Operation, mut spec: Value) -> Value {
-    if upgrade
-        .status
-        .has_completed_with(spec["image"].as_str().unwrap_or_default())
-    {
+pub(super) fn previewed_spec(upgrade: &Operation, spec: OperationSpec) -> Value {
+    let is_return = upgrade.status.has_completed_with(&spec.image);
+    let mut spec = spec.stored;
+    if is_return {
         let mut allow = spec["allow"].as_array().cloned().unwrap_or_default();
         allow.push(json!(OverridableCheck::Downgrade));
         spec["allow"] = json!(allow);
@@ -139,7 +139,7 @@ mod tests {
     use crate::commands::upgrade::tests::arguments;
     use crate::testing::{cluster_node, node, operation};
 
-    fn edited(before: &Value, args: &str) -> Value {
+    fn edited(before: &Value, args: &str) -> OperationSpec {
         edited_spec(before, &requested_fields(&arguments(args)).unwrap())
     }
 
@@ -165,7 +165,11 @@ mod tests {
             ("v:1 --stop-on-failure", stop),
         ] {
             let after = edited(&before, args);
-            assert_eq!(differences(&before, &after).join(", "), expected, "{args}");
+            assert_eq!(
+                differences(&before, &after.stored).join(", "),
+                expected,
+                "{args}"
+            );
         }
     }
 
@@ -185,7 +189,7 @@ mod tests {
             ("Failed", "i:1 -l kairos.io/release=v1", Some(&nodes), true),
         ] {
             let upgrade = operation(phase, &[("a".to_owned(), node("Completed", ""))]);
-            let result = ensure_nodes_stay(&upgrade, &edited(&upgrade.spec, args), nodes);
+            let result = ensure_nodes_stay(&upgrade, &edited(&upgrade.spec.stored, args), nodes);
             assert_eq!(result.is_ok(), is_permitted, "{phase} {args}: {result:?}");
         }
     }
@@ -197,7 +201,7 @@ mod tests {
         upgrade.status.history = serde_saphyr::from_str(history).unwrap();
         for (image, allow) in [("v1", json!(["Downgrade"])), ("v2", Value::Null)] {
             assert_eq!(
-                previewed_spec(&upgrade, json!({"image": image}))["allow"],
+                previewed_spec(&upgrade, json!({"image": image}).into())["allow"],
                 allow
             );
         }

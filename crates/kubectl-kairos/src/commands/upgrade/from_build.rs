@@ -51,7 +51,7 @@ pub(super) async fn pushed_image(connection: &Connection, name: &str) -> anyhow:
                  push there."
             )
         };
-        ensure!(artifact.spec["image"]["push"] == true, no_push());
+        ensure!(artifact.spec.image.push, no_push());
         ensure!(
             !artifact.has_failed(),
             "{artifact} has failed, so no node is upgraded: {}",
@@ -65,7 +65,7 @@ pub(super) async fn pushed_image(connection: &Connection, name: &str) -> anyhow:
             artifact.warnings().for_each(|warning| note(&warning));
             let pushed = artifact.status.image.as_ref().with_context(no_push)?;
             // The digest decides what is pulled. The tag is for `kubectl get` and the dashboards.
-            let tag = artifact.spec["image"]["buildImage"]["tag"].as_str();
+            let tag = artifact.spec.image.build_image.tag.as_deref();
             let image = ImageReference::new(pushed);
             return Ok(match tag.zip(image.digest()) {
                 Some((tag, digest)) => format!("{}:{tag}@{digest}", image.without_digest()),

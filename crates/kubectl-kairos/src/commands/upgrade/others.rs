@@ -14,6 +14,7 @@ use crate::request::selector;
 use crate::state::gitops;
 use crate::state::object::Scope;
 use crate::state::operation::Kind;
+use crate::state::spec::OperationSpec;
 
 /// Maximum number of upgrades in the error. A cluster may have one for each past version.
 const MAX_SHOWN: usize = 5;
@@ -27,8 +28,10 @@ pub(super) async fn ensure_none(
     node_selector: &Value,
 ) -> anyhow::Result<()> {
     let mut others = upgrades::list(connection, Scope::Cluster).await?;
-    others
-        .retain(|other| selector::may_overlap(node_selector, &other.data["spec"]["nodeSelector"]));
+    others.retain(|other| {
+        let spec = OperationSpec::from_object(other);
+        selector::may_overlap(node_selector, &spec.node_selector)
+    });
     if let Some(name) = &arguments.name {
         others.retain(|other| other.name_any() == *name);
     }
