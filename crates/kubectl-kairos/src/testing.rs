@@ -99,7 +99,7 @@ pub(crate) fn operation(phase: &str, nodes: &[(String, NodeStatus)]) -> Operatio
     });
     let kind = ObjectKind::Operation(Kind::NodeOp);
     let object = Object::new(kind, serde_json::from_value(object).unwrap());
-    object.unwrap().into_operation().unwrap()
+    object.whole().unwrap().into_operation().unwrap()
 }
 
 /// Returns an OSArtifact with this status.
@@ -112,7 +112,9 @@ pub(crate) fn artifact(status: &Value) -> Artifact {
     match Object::new(
         ObjectKind::Artifact,
         serde_json::from_value(object).unwrap(),
-    ) {
+    )
+    .whole()
+    {
         Ok(Object::Artifact(artifact)) => *artifact,
         other => panic!("{other:?}"),
     }

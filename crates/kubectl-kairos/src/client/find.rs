@@ -1,6 +1,6 @@
 //! Looks up operations and OSArtifacts by NAME or KIND/NAME.
 
-use anyhow::{Context as _, anyhow};
+use anyhow::Context as _;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
@@ -37,14 +37,17 @@ fn parse<'a>(text: &'a str, kinds: &[ObjectKind]) -> anyhow::Result<(Vec<ObjectK
     Ok((vec![*kind], name))
 }
 
-/// Returns the object with this kind and name, or `None` if it does not exist.
+/// Returns the object with this kind and name, or `None` if it does not exist. Fails unless its
+/// whole status can be read.
 pub(crate) async fn by_kind(
     connection: &Connection,
     kind: ObjectKind,
     name: &str,
 ) -> anyhow::Result<Option<Object>> {
     let found = unparsed(connection, kind, name).await?;
-    found.map(|object| Object::new(kind, object)).transpose()
+    found
+        .map(|object| Object::new(kind, object).whole())
+        .transpose()
 }
 
 /// Like [`by_kind`], but returns the object as the API server has it.
@@ -65,8 +68,17 @@ pub(crate) async fn unparsed(
 }
 
 /// Returns the first object of `kinds` that has this name. Skips kinds that the user may not read,
-/// or that are not installed.
+/// or that are not installed. Fails unless its whole status can be read.
 pub(crate) async fn object(
+    connection: &Connection,
+    text: &str,
+    kinds: &[ObjectKind],
+) -> anyhow::Result<Object> {
+    readable_parts(connection, text, kinds).await?.whole()
+}
+
+/// Like [`object`], for commands that do no harm with only a part of the status.
+pub(crate) async fn readable_parts(
     connection: &Connection,
     text: &str,
     kinds: &[ObjectKind],
@@ -75,8 +87,8 @@ pub(crate) async fn object(
     let mut searched = Vec::new();
     let mut skipped = None;
     for kind in kinds {
-        match by_kind(connection, kind, name).await {
-            Ok(Some(found)) => return Ok(found),
+        match unparsed(connection, kind, name).await {
+            Ok(Some(found)) => return Ok(Object::new(kind, found)),
             Ok(None) => searched.push(kind.resource()),
             Err(error) if error.is::<Inaccessible>() => skipped = skipped.or(Some(error)),
             Err(error) => return Err(error),
@@ -180,15 +192,7 @@ pub(crate) async fn may_have_image(connection: &Connection, node: &str, image: &
         .any(|name| name.ends_with(image))
 }
 
-/// The result of a list.
-#[derive(Debug, Default)]
-pub(crate) struct Listing {
-    pub objects: Vec<Object>,
-    /// An error for each object that cannot be parsed.
-    pub unreadable: Vec<anyhow::Error>,
-}
-
-/// Lists the objects of a kind, including those whose status cannot be parsed.
+/// Lists the objects of a kind, as the API server has them.
 pub(crate) async fn list_unparsed(
     connection: &Connection,
     kind: ObjectKind,
@@ -204,32 +208,14 @@ pub(crate) async fn list_unparsed(
     connection.call(what, untrusted::list(&api, &all)).await
 }
 
-/// Lists the objects of a kind. Each is parsed separately, so an unreadable one affects only
-/// itself.
+/// Lists the objects of a kind, each as far as it can be read.
 pub(crate) async fn list(
     connection: &Connection,
     kind: ObjectKind,
     scope: Scope,
-) -> anyhow::Result<Listing> {
-    let objects = list_unparsed(connection, kind, scope).await?;
-    let mut listing = Listing::default();
-    for object in objects {
-        let parsed = match untrusted::unreadable_reason(&object) {
-            Some(reason) => {
-                let name = object.name_any();
-                Err(anyhow!(
-                    "failed to read {}/{name}: {reason}",
-                    kind.resource()
-                ))
-            }
-            None => Object::new(kind, object),
-        };
-        match parsed {
-            Ok(object) => listing.objects.push(object),
-            Err(error) => listing.unreadable.push(error),
-        }
-    }
-    Ok(listing)
+) -> anyhow::Result<Vec<Object>> {
+    let objects = list_unparsed(connection, kind, scope).await?.into_iter();
+    Ok(objects.map(|object| Object::new(kind, object)).collect())
 }
 
 /// Returns the nodes of the cluster, and the spec that selects those of the operation.
@@ -288,13 +274,22 @@ mod tests {
              "status": {"phase": "Ready"}}]}"#;
         let connection = testing::connection(PERMISSIONS, 200, response).await;
         let listed = list(&connection, ObjectKind::Artifact, Scope::Namespace).await;
-        let listed = listed.unwrap();
-        let ([bad], [good]) = (&listed.unreadable[..], &listed.objects[..]) else {
+        let [bad, good] = &listed.unwrap()[..] else {
             panic!("not two objects")
         };
-        let error = bad.to_string();
+        let error = bad.unreadable().unwrap();
         assert!(error.contains("osartifact/bad"), "{error}");
-        assert_eq!(good.name(), "good");
+        assert_eq!((good.name(), good.unreadable()), ("good", None));
+    }
+
+    #[tokio::test]
+    async fn mistyped_status_is_shown_but_not_acted_on() {
+        let response = r#"{"metadata": {"name": "a"}, "status": {"nodeStatuses": 5}}"#;
+        let connection = testing::connection(PERMISSIONS, 200, response).await;
+        let shown = readable_parts(&connection, "a", ObjectKind::ALL).await;
+        assert_eq!(shown.unwrap().name(), "a");
+        let error = operation(&connection, "a").await.unwrap_err().to_string();
+        assert!(error.contains("cannot read the whole status"), "{error}");
     }
 
     #[tokio::test]
@@ -304,9 +299,10 @@ mod tests {
         let connection = testing::connection(PERMISSIONS, 200, response).await;
         for kind in ObjectKind::ALL {
             let listed = list(&connection, *kind, Scope::Namespace).await.unwrap();
-            let [object] = &listed.objects[..] else {
-                panic!("{:?}", listed.unreadable)
+            let [object] = &listed[..] else {
+                panic!("not one object")
             };
+            assert_eq!(object.unreadable(), None);
             assert!(object.is_reconciled() && !object.is_finished());
         }
     }

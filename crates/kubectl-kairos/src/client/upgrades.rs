@@ -73,7 +73,7 @@ pub(crate) async fn list(
     Ok(upgrades)
 }
 
-/// Returns the readable NodeOps, as [`list_kind`] finds them.
+/// Returns the NodeOps, as [`list_kind`] finds them.
 pub(crate) async fn node_ops(
     connection: &Connection,
     scope: Scope,
@@ -86,7 +86,7 @@ pub(crate) async fn node_ops(
 }
 
 fn parse(kind: Kind, object: DynamicObject) -> Option<Operation> {
-    let object = Object::new(ObjectKind::Operation(kind), object).ok()?;
+    let object = Object::new(ObjectKind::Operation(kind), object);
     object.into_operation().ok()
 }
 
@@ -139,7 +139,8 @@ async fn only(
     node_ops.retain(|node_op| wanted.matches(node_op));
     if !node_ops.is_empty() {
         upgrades.retain(|upgrade| {
-            parse(Kind::Upgrade, upgrade.clone()).is_none_or(|upgrade| subject.matches(&upgrade))
+            parse(Kind::Upgrade, upgrade.clone())
+                .is_none_or(|upgrade| upgrade.unreadable.is_some() || subject.matches(&upgrade))
         });
     }
     let candidates: Vec<(String, String)> = upgrades

@@ -11,6 +11,7 @@ use crate::flags::ConnectionFlags;
 use crate::output::terminal::{note, print};
 use crate::request::rbac::Permissions;
 use crate::state::gitops;
+use crate::state::object::ObjectKind;
 use crate::state::operation::{Kind, Operation};
 use crate::updater::record::UpdateRecord;
 
@@ -78,7 +79,8 @@ pub(crate) async fn run(
     };
     let name = arguments.operation.as_deref();
     let (connection, name) = upgrades::named_or_only(flags, PERMISSIONS, name, subject).await?;
-    let operation = find::operation(&connection, &name).await?;
+    let found = find::readable_parts(&connection, &name, ObjectKind::OPERATIONS).await?;
+    let operation = found.into_operation()?;
     check(&operation)?;
     let metadata = find::metadata(&connection, operation.kind, operation.name()).await?;
     let is_paused = operation.spec.paused;

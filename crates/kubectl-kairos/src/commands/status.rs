@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use crate::client::connection::Connection;
-use crate::client::find::{self, Listing};
+use crate::client::find;
 use crate::client::follow::CONTROLLER_DELAY;
 use crate::client::upgrades;
 use crate::client::watch::{next_step, watch};
@@ -87,7 +87,7 @@ pub(crate) async fn run(
         upgrades::Subject::Running,
     )
     .await?;
-    let object = find::object(&connection, &name, ObjectKind::ALL).await?;
+    let object = find::readable_parts(&connection, &name, ObjectKind::ALL).await?;
     if arguments.watch {
         return watch(&connection, object.kind(), object.name()).await;
     }
@@ -127,6 +127,9 @@ pub(crate) async fn run(
         lines.extend(terminal::paragraph(&advice));
     }
     print(&lines)?;
+    if let Some(problem) = object.unreadable() {
+        note(&format!("warning: {problem}"));
+    }
     let created = object.metadata().creation_timestamp.as_ref();
     let age = created.map(|created| now.duration_since(created.0).unsigned_abs());
     let late = if age >= Some(CONTROLLER_DELAY) {
@@ -172,13 +175,9 @@ async fn print_overview(connection: &Connection, scope: Scope) -> anyhow::Result
     let mut objects = Vec::new();
     let mut first_error = None;
     for list in lists {
-        let list = list.unwrap_or_else(|error| {
-            first_error.get_or_insert(error);
-            Listing::default()
-        });
-        objects.extend(list.objects);
-        for error in list.unreadable {
-            note(&format!("warning: {error:#}"));
+        match list {
+            Ok(list) => objects.extend(list),
+            Err(error) => first_error = first_error.or(Some(error)),
         }
     }
     if !objects.is_empty() {

@@ -45,7 +45,8 @@ pub(crate) fn objects(
             Scope::Namespace => None,
         };
         let age = age(metadata.creation_timestamp.as_ref(), now);
-        let cells = [object.to_string(), phase, progress, age, message.to_owned()];
+        let message = object.unreadable().unwrap_or_else(|| message.to_owned());
+        let cells = [object.to_string(), phase, progress, age, message];
         Some(namespace.into_iter().chain(cells).collect())
     });
     let headings = ["NAMESPACE", "NAME", "PHASE", "PROGRESS", "AGE", "MESSAGE"];
@@ -141,6 +142,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::state::object::ObjectKind;
     use crate::state::operation::Kind;
     use crate::testing::{artifact, at, cluster_node, operation, plain};
 
@@ -162,6 +164,26 @@ mod tests {
         team        nodeopupgrade/op   Running    1/3             1m5s   -
         team        osartifact/my      Building   5/6 build-iso   1m5s   -
         ");
+    }
+
+    #[test]
+    fn mistyped_status_gets_row_that_says_so() {
+        let statuses = [
+            json!({"phase": "Running", "summary": 5}),
+            json!({"phase": 5}),
+        ];
+        let all = statuses.map(|status| {
+            let stored = json!({"metadata": {"name": "a"}, "status": status});
+            let kind = ObjectKind::Operation(Kind::NodeOp);
+            Object::new(kind, serde_json::from_value(stored).unwrap())
+        });
+        let text = plain(&objects(&all, Scope::Namespace, None, at(0)));
+        let rows: Vec<&str> = text.lines().skip(1).collect();
+        assert_eq!(rows.len(), 2, "{text}");
+        for (row, phase) in rows.iter().zip(["Running", "Unknown"]) {
+            assert!(row.contains(phase), "{row}");
+            assert!(row.contains("cannot read the whole status"), "{row}");
+        }
     }
 
     #[test]

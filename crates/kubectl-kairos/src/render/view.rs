@@ -797,7 +797,7 @@ mod tests {
             ObjectKind::Operation(known.kind),
             serde_json::from_value(stored).unwrap(),
         );
-        let operation = object.unwrap().into_operation().unwrap();
+        let operation = object.into_operation().unwrap();
         let shown = show(&(operation, inventory), Viewport::Final { width: 160 });
         assert!(
             shown.contains("add this: kind: ClusterRoleBinding"),

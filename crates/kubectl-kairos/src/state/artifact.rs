@@ -18,6 +18,8 @@ pub(crate) struct Artifact {
     pub metadata: ObjectMeta,
     pub spec: ArtifactSpec,
     pub status: OSArtifactStatus,
+    /// Why `status` lacks some of the stored fields.
+    pub unreadable: Option<String>,
 }
 
 impl Artifact {

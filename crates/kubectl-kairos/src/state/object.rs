@@ -3,11 +3,13 @@
 use std::fmt;
 use std::process::ExitCode;
 
-use anyhow::Context as _;
 use api_types::OSArtifact;
+use api_types::lenient::readable_fields;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{ApiResource, DynamicObject};
-use serde_json::Value;
+use operator_runtime::untrusted::unreadable_reason;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use crate::output::text::one_line;
 use crate::state::artifact::Artifact;
@@ -56,30 +58,59 @@ pub(crate) enum Object {
 }
 
 impl Object {
-    /// Parses an object. Fails if its status does not match our types.
-    pub(crate) fn new(kind: ObjectKind, mut object: DynamicObject) -> anyhow::Result<Self> {
-        let name = object.metadata.name.clone().unwrap_or_default();
-        let failed = || format!("failed to read the status of {}/{name}", kind.resource());
+    /// Parses an object, and leaves out the fields of its status that do not match our types.
+    pub(crate) fn new(kind: ObjectKind, mut object: DynamicObject) -> Self {
+        let placeholder = unreadable_reason(&object).map(one_line);
         let spec = object.data["spec"].take();
         let mut status = object.data["status"].take();
         if status.is_null() {
-            status = serde_json::json!({});
+            status = json!({});
         }
         sanitize_strings(&mut status);
         let metadata = object.metadata;
-        Ok(match kind {
-            ObjectKind::Operation(kind) => Self::Operation(Box::new(Operation {
-                kind,
-                metadata,
-                spec: spec.into(),
-                status: serde_json::from_value(status).with_context(failed)?,
-            })),
-            ObjectKind::Artifact => Self::Artifact(Box::new(Artifact {
-                metadata,
-                spec: spec.into(),
-                status: serde_json::from_value(status).with_context(failed)?,
-            })),
-        })
+        match kind {
+            ObjectKind::Operation(kind) => {
+                let (status, unreadable) = read_status(&status, placeholder);
+                Self::Operation(Box::new(Operation {
+                    kind,
+                    metadata,
+                    spec: spec.into(),
+                    status,
+                    unreadable,
+                }))
+            }
+            ObjectKind::Artifact => {
+                let (status, unreadable) = read_status(&status, placeholder);
+                Self::Artifact(Box::new(Artifact {
+                    metadata,
+                    spec: spec.into(),
+                    status,
+                    unreadable,
+                }))
+            }
+        }
+    }
+
+    /// Returns a message if a part of the status is left out.
+    pub(crate) fn unreadable(&self) -> Option<String> {
+        let cause = match self {
+            Self::Operation(operation) => &operation.unreadable,
+            Self::Artifact(artifact) => &artifact.unreadable,
+        };
+        Some(format!(
+            "The plugin cannot read the whole status of {self}: {}. Use the plugin of the \
+             operator's version.",
+            cause.as_ref()?
+        ))
+    }
+
+    /// Fails if a part of the status is left out. A command that acts on the status would take that
+    /// part for absent, and for example repeat a command on a node that has completed.
+    pub(crate) fn whole(self) -> anyhow::Result<Self> {
+        match self.unreadable() {
+            Some(message) => anyhow::bail!(message),
+            None => Ok(self),
+        }
     }
 
     pub(crate) fn kind(&self) -> ObjectKind {
@@ -145,6 +176,21 @@ impl fmt::Display for Object {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}/{}", self.kind().resource(), self.name())
     }
+}
+
+/// Returns the readable fields of a status, and why there are others. `placeholder` is why the
+/// whole object could not be read.
+fn read_status<T: DeserializeOwned + Default>(
+    status: &Value,
+    placeholder: Option<String>,
+) -> (T, Option<String>) {
+    let cause = match (T::deserialize(status), placeholder) {
+        (Ok(whole), None) => return (whole, None),
+        (_, Some(cause)) => cause,
+        (Err(error), None) => one_line(&error.to_string()),
+    };
+    let readable = readable_fields(status, json!({"phase": "Unknown"}));
+    (readable.unwrap_or_default(), Some(cause))
 }
 
 /// Reduces each string to one line without escape codes, because messages may contain command

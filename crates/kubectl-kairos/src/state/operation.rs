@@ -54,6 +54,8 @@ pub(crate) struct Operation {
     pub spec: OperationSpec,
     /// Status of the object. Without a phase, its controller has not reconciled it yet.
     pub status: NodeOpUpgradeStatus,
+    /// Why `status` lacks some of the stored fields.
+    pub unreadable: Option<String>,
 }
 
 impl Operation {
