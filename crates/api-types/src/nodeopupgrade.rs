@@ -16,7 +16,6 @@ mod auto_update;
 mod drain;
 mod follow_up;
 mod status;
-mod version;
 
 pub use crate::concurrency::Concurrency;
 pub use auto_update::keeps_kubernetes_minor;
@@ -26,7 +25,6 @@ pub use status::{
     AcceptedRequest, Deferral, HistoryEntry, NodeOpUpgradeStatus, PendingRetry, UpgradePhase,
     UpgradeResult,
 };
-pub use version::target_version;
 
 /// The image to upgrade to, the nodes to upgrade, and the precautions to take.
 #[skip_serializing_none]

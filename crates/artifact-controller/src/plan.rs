@@ -677,10 +677,10 @@ fn validate_kubernetes_version(options: &BuildOptions) -> Result<(), InvalidSpec
     if version.contains(suffix) || !Version(version).is_well_formed() {
         return Ok(());
     }
-    let numbers = version.split(['+', '-']).next().unwrap_or_default();
+    let numbers = Version(version).numbers();
     invalid(format!(
         "image.buildOptions.kubernetesVersion {version:?} lacks the suffix of its distribution. \
-         Write, for example, {numbers}{suffix}{first_release}."
+         Write, for example, v{numbers}{suffix}{first_release}."
     ))
 }
 

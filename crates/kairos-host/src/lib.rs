@@ -12,21 +12,31 @@
 //! | [`release`] | parses and changes the release file of a root file system |
 //! | [`cloud_config`] | reads a cloud config as Kairos does |
 //! | [`digest`] | records the image from which a system was installed |
-//! | [`version`] | compares versions |
+//! | [`version`] | compares versions, and finds them in image tags |
 //! | [`boot`] | detects which image the host has booted |
 //! | [`boot_loader`] | reads and changes which image boots next |
 //! | [`commands`] | finds and runs external commands |
 //! | [`output`] | reads the output of a running command |
 //! | [`timeout`] | gives up on a blocking call |
+//!
+//! The kubectl plugin also runs on macOS, where only [`version`] and [`cloud_config`] exist.
 
+#[cfg(target_os = "linux")]
 pub mod boot;
+#[cfg(target_os = "linux")]
 pub mod boot_loader;
 pub mod cloud_config;
+#[cfg(target_os = "linux")]
 pub mod commands;
+#[cfg(target_os = "linux")]
 pub mod digest;
+#[cfg(target_os = "linux")]
 pub mod output;
+#[cfg(target_os = "linux")]
 pub mod release;
+#[cfg(target_os = "linux")]
 pub mod root;
+#[cfg(target_os = "linux")]
 pub mod timeout;
 pub mod version;
 

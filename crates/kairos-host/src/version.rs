@@ -1,5 +1,7 @@
 //! Compares versions. A version that is not semver is only equal or different, never newer.
 
+pub mod tag;
+
 use std::fmt;
 
 /// A version string from a release file. Equality is exact, including build metadata such as
@@ -7,7 +9,7 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version<'a>(pub &'a str);
 
-impl Version<'_> {
+impl<'a> Version<'a> {
     fn semver(self) -> Option<semver::Version> {
         self.0.strip_prefix('v').unwrap_or(self.0).parse().ok()
     }
@@ -62,7 +64,8 @@ impl Version<'_> {
         semver::Version::parse(&format!("{numbers}{zeros}{suffix}")).is_ok()
     }
 
-    fn numbers(&self) -> &str {
+    /// Returns the version without its `v` and its suffix: `1.36.4` for `v1.36.4+k3s1`.
+    pub fn numbers(self) -> &'a str {
         let version = self.0.strip_prefix('v').unwrap_or(self.0);
         version.split(['-', '+']).next().unwrap_or_default()
     }

@@ -8,12 +8,12 @@ pub(crate) mod record;
 mod signature;
 #[cfg(test)]
 mod tests;
-pub(crate) mod versions;
 
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use k8s_openapi::jiff::Timestamp;
+use kairos_host::version::tag::{self, Numbers, Reading};
 use oci_spec::distribution::Reference;
 use serde_json::{Value, json};
 
@@ -25,7 +25,6 @@ use crate::output::text::one_line;
 use crate::render::summary;
 use crate::request::explain::Conflict;
 use crate::request::rbac::Permissions;
-use crate::request::tags::Version;
 use crate::state::operation::Operation;
 
 use approval::{approved_version, unknown_approval};
@@ -33,7 +32,6 @@ use choose::{Channel, EndOfSeries, split_image};
 pub(crate) use plan::{Action, Plan};
 use plan::{Lookup, Offer, Stage, Tried, has_digest};
 use signature::{Claim, PUBLIC_ROOT, Signer};
-use versions::Reading;
 
 /// RBAC permissions of the command with `--latest`.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -177,7 +175,7 @@ impl<'a> Source<'a> {
         node_selector: &Value,
     ) -> anyhow::Result<Lookup> {
         let tag = self.tag;
-        match versions::read(tag) {
+        match tag::read(tag) {
             Reading::Unordered => bail!(
                 "the tag {tag} has a commit, a date or a build number, so no later tag can be \
                  recognized. Push a tag such as 1.4.2, 2026.7.1 or stable, and upgrade to it once \
@@ -317,7 +315,7 @@ impl<'a> Source<'a> {
         &self,
         channel: &Channel<'_>,
         tags: &[String],
-    ) -> anyhow::Result<Option<Version>> {
+    ) -> anyhow::Result<Option<Numbers>> {
         // A user who signs the releases approves them with that.
         let needs_approval =
             channel.needs_approval() && self.signer.as_ref().is_none_or(Signer::is_kairos);

@@ -37,6 +37,7 @@ mod observe;
 mod reconcile;
 mod status;
 mod summaries;
+mod version;
 
 #[cfg(test)]
 mod testing;

@@ -13,13 +13,15 @@ use api_types::agent::UpgradeStage;
 use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, types};
 use api_types::nodeop::{NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeStatus};
 use api_types::nodeopupgrade::{
-    HistoryEntry, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, UpgradeResult, target_version,
+    HistoryEntry, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, UpgradeResult,
 };
 use api_types::rollout::RolloutStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::conditions;
 use operator_runtime::text::one_line;
+
+use crate::version::target_version;
 
 pub(crate) use after_last_node::with_after_last_node;
 pub(crate) use coverage::{Results, with_coverage};

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use k8s_openapi::api::core::v1::Node;
+use kairos_host::version::tag::{self, Reading};
 use kube::ResourceExt as _;
 
 use crate::client::connection::Connection;
@@ -17,7 +18,6 @@ use crate::render::summary::abbreviate_names;
 use crate::request::rbac::Permissions;
 use crate::request::tags::{HADRON, PUBLISHER, System};
 use crate::updater::approval::{approved_version, unknown_approval};
-use crate::updater::versions::{self, Reading};
 
 /// RBAC permissions of the command.
 pub(crate) const PERMISSIONS: Permissions = Permissions {
@@ -132,9 +132,9 @@ async fn remove_unapproved(registry: &Registry, tags: &mut Vec<String>) -> Optio
         Ok(None) => return Some(format!("warning: {}", unknown_approval(registry))),
         Err(error) => return Some(format!("warning: {error:#}")),
     };
-    tags.retain(|tag| {
-        matches!(versions::read(tag), Reading::Version(tag) if tag.release.kairos <= approved)
-    });
+    tags.retain(
+        |tag| matches!(tag::read(tag), Reading::Version(tag) if tag.release.kairos <= approved),
+    );
     None
 }
 

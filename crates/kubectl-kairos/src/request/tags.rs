@@ -4,12 +4,11 @@
 //! Kairos version, and the Kubernetes distribution and version, as in
 //! `v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1`.
 
-use std::fmt;
-
 use anyhow::{Context as _, ensure};
 use api_types::detection::uses_trusted_boot;
 use api_types::names::{LABEL_MANAGED, VALUE_TRUE};
 use k8s_openapi::api::core::v1::Node;
+use kairos_host::version::tag::{self, Numbers, Release};
 use kube::ResourceExt as _;
 
 /// Where Kairos publishes its images.
@@ -18,9 +17,6 @@ pub(crate) const PUBLISHER: &str = "quay.io/kairos";
 /// The Linux distribution that is made for Kairos, so an upgrade may change its release. Other
 /// distributions keep their release, such as 24.04 of Ubuntu.
 pub(crate) const HADRON: &str = "hadron";
-
-/// A major version from here on is a year, or a date.
-const FIRST_YEAR: u64 = 2000;
 
 /// What a node runs, as its labels describe it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,51 +29,7 @@ pub(crate) struct System {
     kairos: String,
     /// Distribution of Kubernetes, such as `k3s`.
     pub distribution: String,
-    kubernetes: Version,
-}
-
-/// The numeric components of a version, for comparison.
-pub(crate) type Version = Vec<u64>;
-
-/// The versions in the tag of an image, ordered by the image's own and then by Kubernetes.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Release {
-    /// X.Y.Z. In a published image, this is the Kairos version.
-    pub kairos: Version,
-    /// As many components as the tag has, of X.Y.Z and the build number of the distribution.
-    pub kubernetes: Version,
-}
-
-impl Release {
-    /// Returns the major version of the image, or `None` if its version starts with a year.
-    pub(crate) fn major(&self) -> Option<u64> {
-        self.kairos
-            .first()
-            .copied()
-            .filter(|major| *major < FIRST_YEAR)
-    }
-
-    /// Returns the minor version of Kubernetes, if the tag has one.
-    pub(crate) fn minor(&self) -> Option<u64> {
-        self.kubernetes.get(1).copied()
-    }
-
-    /// Returns `true` if both releases have the versions that an unattended upgrade keeps.
-    pub(crate) fn is_in_series_of(&self, other: &Self) -> bool {
-        (self.major(), self.minor()) == (other.major(), other.minor())
-    }
-}
-
-impl fmt::Display for Release {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let [major, minor, patch] = self.kairos[..] {
-            write!(formatter, "version {major}.{minor}.{patch}")?;
-        }
-        if let [major, minor, patch, ..] = self.kubernetes[..] {
-            write!(formatter, " with Kubernetes {major}.{minor}.{patch}")?;
-        }
-        Ok(())
-    }
+    kubernetes: Numbers,
 }
 
 impl System {
@@ -110,7 +62,9 @@ impl System {
         );
         let distribution = label("software-version-prefix")?;
         let version = label("software-version")?;
-        let kubernetes = parse_kubernetes_version(&version, &distribution).with_context(|| {
+        let found = tag::final_version(&version);
+        let found = found.filter(|found| is_version_of(&distribution, &found.pattern));
+        let found = found.with_context(|| {
             format!(
                 "the label kairos.io/software-version={version} is not a version of {distribution}"
             )
@@ -121,7 +75,7 @@ impl System {
             build: [label("variant")?, label("arch")?, label("model")?].join("-"),
             kairos: label("release")?,
             distribution,
-            kubernetes,
+            kubernetes: found.release.kubernetes,
         })
     }
 
@@ -142,7 +96,7 @@ impl System {
 
     /// Returns `true` if a release would lower neither of the system's versions.
     pub(crate) fn accepts(&self, release: &Release) -> bool {
-        parse_version(&self.kairos).is_none_or(|own| release.kairos >= own)
+        tag::plain_version(&self.kairos).is_none_or(|own| release.kairos >= own)
             && release.kubernetes >= self.kubernetes
     }
 
@@ -170,45 +124,20 @@ impl System {
         if self.flavor != HADRON && release != self.flavor_release {
             return None;
         }
-        let (kairos, version) = versions.split_once(&format!("-{}", self.distribution))?;
+        let found = tag::final_version(versions)?;
+        let start = format!("v{{version}}-{}", self.distribution);
+        let rest = found.pattern.strip_prefix(&start)?;
         // Older tags have no hyphen here, as in `v3.4.2-k3sv1.30.11-k3s1`.
-        let version = version.strip_prefix('-').unwrap_or(version);
-        Some(Release {
-            kairos: parse_version(kairos)?,
-            kubernetes: parse_kubernetes_version(version, &self.distribution)?,
-        })
+        let rest = rest.strip_prefix('-').unwrap_or(rest);
+        is_version_of(&self.distribution, rest).then_some(found.release)
     }
 }
 
-/// Returns the position of `-standard-ARCHITECTURE` or `-core-ARCHITECTURE` in a tag, as Kairos and
-/// its factory workflow write them.
-pub(crate) fn variant_start(tag: &str) -> Option<usize> {
-    ["-standard-", "-core-"].iter().find_map(|variant| {
-        let (before, after) = tag.split_once(variant)?;
-        let architecture = after.split('-').next()?;
-        ["amd64", "arm64", "riscv64"]
-            .contains(&architecture)
-            .then_some(before.len())
-    })
-}
-
-/// Parses a version such as `v4.7.0`.
-pub(crate) fn parse_version(version: &str) -> Option<Version> {
-    let numbers: Version = version
-        .strip_prefix('v')?
-        .split('.')
-        .map(|number| number.parse().ok())
-        .collect::<Option<_>>()?;
-    (numbers.len() == 3).then_some(numbers)
-}
-
-/// Parses a version such as `v1.37.2-k3s1`, `v1.36.4-k0s.0` or `v1.36.4-rke2r1`.
-fn parse_kubernetes_version(version: &str, distribution: &str) -> Option<Version> {
-    let (version, build) = version.split_once('-')?;
-    let build = build.strip_prefix(distribution)?;
-    let mut numbers = parse_version(version)?;
-    numbers.push(build.trim_start_matches(['.', 'r']).parse().ok()?);
-    Some(numbers)
+/// Returns `true` for the pattern of a version such as `v1.37.2-k3s1`, `v1.36.4-k0s.0` or
+/// `v1.36.4-rke2r1`.
+fn is_version_of(distribution: &str, pattern: &str) -> bool {
+    let build = pattern.strip_prefix(&format!("v{{kubernetes}}-{distribution}"));
+    build.is_some_and(|build| build.trim_start_matches(['.', 'r']) == "{build}")
 }
 
 #[cfg(test)]

@@ -9,8 +9,10 @@ use std::collections::BTreeMap;
 
 use anyhow::Context as _;
 
+use kairos_host::version::tag::{Numbers, plain_version};
+
 use crate::client::registry::{Refusal, Registry};
-use crate::request::tags::{PUBLISHER, Version, parse_version};
+use crate::request::tags::PUBLISHER;
 
 const REPOSITORY: &str = "kairos-init";
 /// Maximum number of versions whose digest is compared with that of `latest`.
@@ -18,7 +20,7 @@ const MAX_VERSIONS: usize = 20;
 
 /// Returns the version that `kairos-init:latest` names, or `None` if a mirror does not show it.
 /// Fails if the registry fails, or if Kairos' own registry does not show it.
-pub(crate) async fn approved_version(registry: &Registry) -> anyhow::Result<Option<Version>> {
+pub(crate) async fn approved_version(registry: &Registry) -> anyhow::Result<Option<Numbers>> {
     let failed = "failed to find the release that Kairos has approved";
     match version_of_latest(registry).await {
         found if registry.is_publisher() => found
@@ -40,13 +42,13 @@ pub(crate) fn unknown_approval(registry: &Registry) -> String {
     )
 }
 
-async fn version_of_latest(registry: &Registry) -> anyhow::Result<Option<Version>> {
+async fn version_of_latest(registry: &Registry) -> anyhow::Result<Option<Numbers>> {
     let latest = registry.digest(REPOSITORY, "latest").await?;
-    let versions: BTreeMap<Version, String> = registry
+    let versions: BTreeMap<Numbers, String> = registry
         .tags(REPOSITORY)
         .await?
         .into_iter()
-        .filter_map(|tag| Some((parse_version(&tag)?, tag)))
+        .filter_map(|tag| Some((plain_version(&tag)?, tag)))
         .collect();
     for (version, tag) in versions.into_iter().rev().take(MAX_VERSIONS) {
         if registry.find_digest(REPOSITORY, &tag).await?.as_ref() == Some(&latest) {

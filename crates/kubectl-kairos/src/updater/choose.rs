@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, bail, ensure};
 use api_types::ImageReference;
 use k8s_openapi::api::core::v1::Node;
+use kairos_host::version::tag::{Numbers, Release, VersionTag, final_version, variant_start};
 use kube::ResourceExt as _;
 use serde_json::Value;
 
 use super::plan::{Offer, Tried};
-use super::versions::{self, Reading, VersionTag};
 use crate::render::summary::abbreviate_names;
 use crate::request::selector;
-use crate::request::tags::{HADRON, PUBLISHER, Release, System, Version, variant_start};
+use crate::request::tags::{HADRON, PUBLISHER, System};
 use crate::state::inventory::kairos_version;
 
 /// The first version of Kairos that is published as Hadron.
@@ -115,7 +115,7 @@ impl<'a> Channel<'a> {
     }
 
     /// Returns the highest version among the tags, if it is higher than the current one.
-    pub(super) fn higher_version(&self, tags: &[String]) -> Option<Version> {
+    pub(super) fn higher_version(&self, tags: &[String]) -> Option<Numbers> {
         let (newest, _) = self.releases(tags).pop_last()?;
         (newest.kairos > self.current.release.kairos).then_some(newest.kairos)
     }
@@ -175,7 +175,7 @@ impl<'a> Channel<'a> {
         &self,
         tags: &[String],
         tried: &Tried,
-        approved: Option<&Version>,
+        approved: Option<&Numbers>,
     ) -> anyhow::Result<Offer> {
         let repository = self.repository;
         let current = &self.current.release;
@@ -256,7 +256,7 @@ impl<'a> Channel<'a> {
         &self,
         tags: &'t [String],
         reached: &Release,
-        approved: Option<&Version>,
+        approved: Option<&Numbers>,
     ) -> Option<&'t String> {
         let outline = self.current.outline();
         let related: Vec<(Release, &String)> = tags
@@ -310,13 +310,6 @@ impl<'a> Channel<'a> {
             .flat_map(|selection| &selection.by_node)
             .find(|(_, system)| !system.accepts(release))
             .map(|(node, _)| node)
-    }
-}
-
-fn final_version(tag: &str) -> Option<VersionTag> {
-    match versions::read(tag) {
-        Reading::Version(found) if !found.is_prerelease => Some(found),
-        Reading::Version(_) | Reading::Moving | Reading::Unordered => None,
     }
 }
 

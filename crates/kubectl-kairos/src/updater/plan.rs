@@ -20,10 +20,10 @@ use api_types::names::ANNOTATION_FINISHED;
 use api_types::nodeop::{FailedState, NodePhase, NodeReason, NodeStatus};
 use api_types::nodeopupgrade::{HistoryEntry, UpgradePhase, UpgradeResult};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kairos_host::version::tag::{self, Reading};
 use operator_runtime::conditions;
 
 use super::record::{UpdateRecord, short_name};
-use super::versions::{self, Reading};
 use crate::output::text::duration;
 use crate::state::operation::Operation;
 use crate::state::spec::OperationSpec;
@@ -505,7 +505,7 @@ pub(super) fn decide(
 fn may_await_new_minor(image: &str, stage: Stage) -> bool {
     let tag = ImageReference::new(image).tag().unwrap_or_default();
     stage != Stage::Completed
-        && matches!(versions::read(tag), Reading::Version(tag) if tag.release.minor().is_some())
+        && matches!(tag::read(tag), Reading::Version(tag) if tag.release.minor().is_some())
 }
 
 /// Returns why the cluster misses the upgrade's image. The status has the cause and the next step.

@@ -10,13 +10,13 @@ mod provider;
 pub(super) mod testing;
 
 use anyhow::{Context as _, bail, ensure};
+use kairos_host::version::tag::{self, Reading};
 use serde_json::Value;
 use sigstore_verify::crypto::VerificationKey;
 use sigstore_verify::trust_root::TrustedRoot;
 use sigstore_verify::types::{Bundle, DerPublicKey, Sha256Hash, SignatureContent};
 use sigstore_verify::{VerificationPolicy, verify};
 
-use super::versions::{self, Reading};
 use crate::client::registry::{SIGNATURE_PREDICATE, referrers_tag};
 use crate::request::tags::PUBLISHER;
 
@@ -163,11 +163,10 @@ impl Signer {
 /// Returns `true` if a Git reference is the tag of the version in an image's tag. A tag such as
 /// `stable` may name any version.
 fn is_release_of(git_ref: &str, tag: &str) -> bool {
-    let Some(Reading::Version(signed)) = git_ref.strip_prefix("refs/tags/").map(versions::read)
-    else {
+    let Some(Reading::Version(signed)) = git_ref.strip_prefix("refs/tags/").map(tag::read) else {
         return false;
     };
-    match versions::read(tag) {
+    match tag::read(tag) {
         Reading::Version(image) => {
             (signed.release.kairos, signed.is_prerelease)
                 == (image.release.kairos, image.is_prerelease)

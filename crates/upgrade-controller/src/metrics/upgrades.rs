@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use api_types::conditions::{Reason, has_finished, types};
 use api_types::monitoring::{RolloutState, next_window, nodes_by_state, notable_nodes, since};
 use api_types::nodeop::{FailedNode, FailedState, NodePhase, NodeStatus, NodeStep};
-use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, target_version};
+use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::conditions;
 use operator_runtime::metrics::{Labels, ObjectGauge, ObjectSeries};
 
 use crate::decide::needs_new_node_op;
+use crate::version::target_version;
 
 const INFO: ObjectGauge = ObjectGauge {
     name: "upgrade_info",

@@ -1,36 +1,21 @@
 //! Shortens an image to its version. Pure.
 
-use crate::ImageReference;
+use api_types::ImageReference;
+use kairos_host::version::tag::kairos_version;
 
 /// Maximum length of a version, in characters, so that a row of `kubectl get` fits a terminal.
 const MAX_LENGTH: usize = 19;
-/// The variants in Kairos image tags, `RELEASE-VARIANT-ARCHITECTURE-MODEL-VERSION[-KUBERNETES]`.
-const VARIANTS: [&str; 2] = ["-standard-", "-core-"];
-/// The beginnings of the part KUBERNETES.
-const DISTRIBUTIONS: [&str; 3] = ["-k3s", "-k0s", "-rke2"];
 
 /// Returns a short name for an image: the Kairos version if its tag has the form that Kairos uses,
 /// such as `v4.7.0`, and otherwise the beginning of its tag or of its digest. It is only for
 /// display: what a node runs is decided by the image's contents.
-pub fn target_version(image: &str) -> String {
+pub(crate) fn target_version(image: &str) -> String {
     let image = ImageReference::new(image);
     let version = match image.tag() {
         Some(tag) => kairos_version(tag).unwrap_or(tag),
         None => image.digest().unwrap_or("latest"),
     };
     version.chars().take(MAX_LENGTH).collect()
-}
-
-fn kairos_version(tag: &str) -> Option<&str> {
-    let (_, rest) = VARIANTS
-        .iter()
-        .find_map(|variant| tag.split_once(variant))?;
-    let version = rest
-        .match_indices("-v")
-        .map(|(start, _)| &rest[start + 1..])
-        .find(|version| version[1..].starts_with(|first: char| first.is_ascii_digit()))?;
-    let end = DISTRIBUTIONS.iter().find_map(|name| version.find(name));
-    Some(&version[..end.unwrap_or(version.len())])
 }
 
 #[cfg(test)]

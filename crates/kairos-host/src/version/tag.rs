@@ -11,9 +11,8 @@
 //! build number. No later tag would ever match, and updates would stop unnoticed. Such a tag is
 //! [`Reading::Unordered`].
 
+use std::fmt;
 use std::ops::Range;
-
-use crate::request::tags::{Release, Version, variant_start};
 
 /// The words that precede the Kubernetes version.
 const KUBERNETES_NAMES: [&str; 6] = ["k3s", "k0s", "rke2", "k8s", "kubeadm", "kubernetes"];
@@ -28,10 +27,56 @@ const PRERELEASES: [&str; 3] = ["rc", "alpha", "beta"];
 const MIN_COMMIT_LENGTH: usize = 7;
 const SEPARATORS: [char; 3] = ['-', '.', '_'];
 const VERSION: &str = "{version}";
+/// A major version from here on is a year, or a date.
+const FIRST_YEAR: u64 = 2000;
+
+/// The numeric components of a version, for comparison.
+pub type Numbers = Vec<u64>;
+
+/// The versions in the tag of an image, ordered by the image's own and then by Kubernetes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Release {
+    /// X.Y.Z. In a published image, this is the Kairos version.
+    pub kairos: Numbers,
+    /// As many components as the tag has, of X.Y.Z and the build number of the distribution.
+    pub kubernetes: Numbers,
+}
+
+impl Release {
+    /// Returns the major version of the image, or `None` if its version starts with a year.
+    pub fn major(&self) -> Option<u64> {
+        self.kairos
+            .first()
+            .copied()
+            .filter(|major| *major < FIRST_YEAR)
+    }
+
+    /// Returns the minor version of Kubernetes, if the tag has one.
+    pub fn minor(&self) -> Option<u64> {
+        self.kubernetes.get(1).copied()
+    }
+
+    /// Returns `true` if both releases have the versions that an unattended upgrade keeps.
+    pub fn is_in_series_of(&self, other: &Self) -> bool {
+        (self.major(), self.minor()) == (other.major(), other.minor())
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let [major, minor, patch] = self.kairos[..] {
+            write!(formatter, "version {major}.{minor}.{patch}")?;
+        }
+        if let [major, minor, patch, ..] = self.kubernetes[..] {
+            write!(formatter, " with Kubernetes {major}.{minor}.{patch}")?;
+        }
+        Ok(())
+    }
+}
 
 /// What a tag says about the tags that follow it.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Reading {
+pub enum Reading {
     /// The tag has a version X.Y.Z.
     Version(VersionTag),
     /// The tag may name another image later, as `stable` and `1.4` do.
@@ -42,7 +87,7 @@ pub(crate) enum Reading {
 
 /// A tag with a version X.Y.Z.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct VersionTag {
+pub struct VersionTag {
     /// The tag with placeholders for its numbers, and without a suffix such as `-rc1`.
     pub pattern: String,
     /// If the tag has only the Kubernetes version, that is also the version of the image.
@@ -54,7 +99,7 @@ pub(crate) struct VersionTag {
 impl VersionTag {
     /// Returns the pattern without what a publisher may change from one release to the next: the
     /// `v` before the version, and the numbers that end a word, as in `cuda12.1` or `fedora-41`.
-    pub(crate) fn outline(&self) -> String {
+    pub fn outline(&self) -> String {
         let pattern = self.pattern.replace("v{version}", VERSION);
         let words: Vec<&str> = pattern
             .split(SEPARATORS)
@@ -74,12 +119,12 @@ impl VersionTag {
 /// Two or more numbers with dots between them, and their place in a tag.
 struct Dotted {
     range: Range<usize>,
-    parts: Version,
+    parts: Numbers,
 }
 
 /// Reads a tag. If it has several versions besides that of Kubernetes, the image's own is the first
 /// one after `standard` or `core`, or else the first one with a `v`, or else the first one.
-pub(crate) fn read(tag: &str) -> Reading {
+pub fn read(tag: &str) -> Reading {
     let numbers = dotted_numbers(tag);
     let versions = || numbers.iter().filter(|number| number.parts.len() == 3);
     let kubernetes = versions()
@@ -140,6 +185,43 @@ pub(crate) fn read(tag: &str) -> Reading {
     })
 }
 
+/// Returns the version in a tag, unless it has none or is a pre-release.
+pub fn final_version(tag: &str) -> Option<VersionTag> {
+    match read(tag) {
+        Reading::Version(found) if !found.is_prerelease => Some(found),
+        Reading::Version(_) | Reading::Moving | Reading::Unordered => None,
+    }
+}
+
+/// Returns the numbers of a tag that is only a version, such as `v4.7.0`.
+pub fn plain_version(tag: &str) -> Option<Numbers> {
+    let found = final_version(tag)?;
+    (found.pattern == "v{version}").then_some(found.release.kairos)
+}
+
+/// Returns the version as it is written in a tag of Kairos' form, with a suffix such as `-rc1`.
+pub fn kairos_version(tag: &str) -> Option<&str> {
+    let rest = &tag[variant_start(tag)?..];
+    let version = dotted_numbers(rest).iter().find_map(|number| {
+        let before = rest[..number.range.start].strip_suffix("-v")?;
+        Some(&rest[before.len() + 1..])
+    })?;
+    let ends = KUBERNETES_NAMES.map(|name| version.find(&format!("-{name}")));
+    Some(&version[..ends.into_iter().flatten().min().unwrap_or(version.len())])
+}
+
+/// Returns the position of `-standard-ARCHITECTURE` or `-core-ARCHITECTURE` in a tag, as Kairos and
+/// its factory workflow write them.
+pub fn variant_start(tag: &str) -> Option<usize> {
+    ["-standard-", "-core-"].iter().find_map(|variant| {
+        let (before, after) = tag.split_once(variant)?;
+        let architecture = after.split('-').next()?;
+        ["amd64", "arm64", "riscv64"]
+            .contains(&architecture)
+            .then_some(before.len())
+    })
+}
+
 fn dotted_numbers(text: &str) -> Vec<Dotted> {
     let mut found = Vec::new();
     let mut position = 0;
@@ -149,7 +231,7 @@ fn dotted_numbers(text: &str) -> Vec<Dotted> {
         while let Some(length @ 1..) = text[position..].strip_prefix('.').map(digits) {
             position += 1 + length;
         }
-        let parts: Option<Version> = text[start..position]
+        let parts: Option<Numbers> = text[start..position]
             .split('.')
             .map(|part| part.parse().ok())
             .collect();
@@ -310,7 +392,7 @@ mod tests {
             v0.6.3-core-amd64-generic-v4.7.0 | 4.7.0 | | v{hadron}-core-amd64-generic-v{version}
             9-standard-amd64-generic-v0.5.20-k3sv1.33.4-k3s1-uki | 0.5.20 | 1.33.4.1 | \
                 9-standard-amd64-generic-v{version}-k3sv{kubernetes}-k3s{build}-uki";
-        let dotted = |version: &Version| {
+        let dotted = |version: &Numbers| {
             let parts: Vec<String> = version.iter().map(u64::to_string).collect();
             parts.join(".")
         };
