@@ -7,6 +7,7 @@ pub(crate) mod after_last_node;
 pub(crate) mod audit;
 pub(crate) mod degradation;
 pub(crate) mod fallbacks;
+mod first_nodes;
 pub(crate) mod gates;
 pub(crate) mod new_nodes;
 pub(crate) mod preview;

@@ -28,9 +28,12 @@ use crate::observe::admission::explain_error;
 use crate::state::explanation::Explanation;
 use crate::state::observed::{MIN_AGE, controller, failure, is_lost, label, result, state};
 use crate::state::placement::has_substitute;
+use crate::state::text::sentences;
 
 /// What the container that confirms or cancels a change may be waiting for.
 pub(crate) const CONTAINER_WAITS: &str = "The node may be waiting for its gateway or its restore.";
+/// Why the confirmation takes longer than one boot, and why its container is killed.
+pub(crate) const SECOND_BOOT: &str = "A node whose cloud config has changed boots twice.";
 
 /// How far the Pod has got.
 pub(crate) enum Progress {
@@ -116,15 +119,16 @@ pub(crate) async fn resolve(
         }
         Some(_) | None => {}
     }
+    let is_guarded = node_op.spec.fallback_after_seconds.is_some();
+    let may_boot_again = is_guarded && resolution == Resolution::Confirm;
+    let pending = |cause: &str| {
+        let boots = if may_boot_again { SECOND_BOOT } else { "" };
+        Ok(Progress::Pending(sentences([cause, boots])))
+    };
     let Some(failure) = failure(&pod) else {
         let is_running = container.is_some_and(|container| container.running.is_some());
-        let is_guarded = node_op.spec.fallback_after_seconds.is_some();
-        let cause = if is_running && is_guarded {
-            CONTAINER_WAITS
-        } else {
-            ""
-        };
-        return Ok(Progress::Pending(cause.to_owned()));
+        let is_waiting = is_running && is_guarded;
+        return pending(if is_waiting { CONTAINER_WAITS } else { "" });
     };
     // A full node rejects each new Pod at once.
     let now = context.requests.now();
@@ -132,7 +136,7 @@ pub(crate) async fn resolve(
     if created.is_none_or(|created| now.duration_since(created.0) >= MIN_AGE) {
         cleanup::delete_pod(context, &pod).await?;
     }
-    Ok(Progress::Pending(format!("A Pod has failed: {failure}")))
+    pending(&format!("A Pod has failed: {failure}"))
 }
 
 /// Returns `true` if a Pod of the node's Job could still change files after their restore. The Job

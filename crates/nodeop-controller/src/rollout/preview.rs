@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::NodeExt as _;
-use api_types::agent::NodeRole;
 use api_types::conditions::Reason;
 use api_types::names::ANNOTATION_DO_NOT_DISRUPT;
 use api_types::next_boot::NextBoot;
@@ -23,7 +22,7 @@ use crate::observe::capacity::other_nodes_not_ready;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{View, selected};
 use crate::rollout::status::signed;
-use crate::rollout::{gates, unexamined};
+use crate::rollout::{first_nodes, gates, unexamined};
 use crate::state::observed::unsuitable;
 use crate::state::reason::{REPAIR_CONTROL_PLANE, REPAIR_NODE};
 use crate::state::text::first_few;
@@ -68,7 +67,8 @@ pub(crate) async fn refresh(
 }
 
 async fn preview(reconcile: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
-    let selected = selected(view);
+    let mut selected = selected(view);
+    first_nodes::move_to_front(view, &mut selected);
     let mut blockers =
         operation_blockers(reconcile, selected.first().map(|(name, _)| name.as_str())).await?;
     if let Some((_, first)) = selected.first()
@@ -112,32 +112,37 @@ async fn preview(reconcile: &ReconcileContext<'_>, view: &View<'_>) -> Result<Pr
     let warning_count = signed(warnings.len());
     blockers.truncate(MAX_SHOWN);
     warnings.truncate(MAX_SHOWN);
-    let group = |name: &str, role: NodeRole| {
-        let nodes: Vec<String> = selected
-            .iter()
-            .filter(|(name, node)| node.role() == role && !blocked.contains(name))
-            .map(|(name, _)| (*name).clone())
-            .collect();
-        PreviewGroup {
-            name: name.to_owned(),
-            nodes: signed(nodes.len()),
-            first: nodes.into_iter().take(MAX_SHOWN).collect(),
-        }
-    };
-    let mut groups = vec![
-        group(PreviewGroup::CONTROL_PLANE, NodeRole::ControlPlane),
-        group(PreviewGroup::WORKERS, NodeRole::Worker),
-    ];
-    groups.retain(|group| group.nodes > 0);
+    let nodes = signed(selected.len());
+    selected.retain(|(name, _)| !blocked.contains(name));
     Ok(Preview {
         time: Some(Time(reconcile.now)),
-        nodes: signed(selected.len()),
-        groups,
+        nodes,
+        groups: groups(&selected),
         blocker_count,
         blockers,
         warning_count,
         warnings,
     })
+}
+
+/// Returns a group for each run of nodes with the same role.
+fn groups(nodes: &[(&String, &Node)]) -> Vec<PreviewGroup> {
+    nodes
+        .chunk_by(|(_, one), (_, next)| one.role() == next.role())
+        .map(|run| {
+            let name = if run.iter().all(|(_, node)| node.is_control_plane()) {
+                PreviewGroup::CONTROL_PLANE
+            } else {
+                PreviewGroup::WORKERS
+            };
+            let first = run.iter().take(MAX_SHOWN);
+            PreviewGroup {
+                name: name.to_owned(),
+                nodes: signed(run.len()),
+                first: first.map(|(name, _)| (*name).clone()).collect(),
+            }
+        })
+        .collect()
 }
 
 /// Returns a blocker or a warning that concerns no single node.

@@ -23,6 +23,7 @@ use crate::annotations::repair::{has_cordon_of_failure, needs_repair};
 use crate::annotations::{commands, verification};
 use crate::node::control_plane::is_serialized;
 use crate::node::recheck;
+use crate::rollout::first_nodes::FirstNodes;
 use crate::rollout::unexamined;
 use crate::state::blocker::Blocker;
 use crate::state::entry::{StepOutcome, has_preflight, role};
@@ -156,6 +157,7 @@ impl Selection {
 }
 
 /// Returns the selected nodes in starting order: by [`Group`], by [`Priority`], and then by name.
+/// In a guarded operation, the [`FirstNodes`] precede them all.
 ///
 /// Nodes that have joined later belong to the operation only with `includeNewNodes`, and only until
 /// it loses a node, because a machine that was reset comes back as a new node.
@@ -339,7 +341,7 @@ fn scope(view: &View<'_>, selected: &[(&String, &Node)]) -> OperationScope {
     }
 }
 
-fn free_slots(view: &View<'_>, scope: OperationScope) -> usize {
+fn free_slots(view: &View<'_>, scope: OperationScope, first: Option<FirstNodes>) -> usize {
     if recheck::in_progress(view.entries).is_some() {
         return 0;
     }
@@ -349,7 +351,8 @@ fn free_slots(view: &View<'_>, scope: OperationScope) -> usize {
         .values()
         .filter(|entry| entry.is_in_progress())
         .count();
-    let slots = view.node_op.spec.slots(nodes).min(MAX_IN_PROGRESS);
+    let limit = if first.is_some() { 1 } else { MAX_IN_PROGRESS };
+    let slots = view.node_op.spec.slots(nodes).min(limit);
     slots.saturating_sub(in_progress)
 }
 
@@ -368,10 +371,12 @@ pub(crate) fn due_nodes(view: &View<'_>) -> BTreeSet<String> {
         return BTreeSet::new();
     }
     let selected = selected(view);
-    let slots = free_slots(view, scope(view, &selected));
+    let first = FirstNodes::find(view, &selected);
+    let slots = free_slots(view, scope(view, &selected), first);
     let awaited = awaited(view, &selected);
     selected
         .into_iter()
+        .filter(|(_, node)| first.is_none_or(|first| first.include(view, node)))
         .map(|(name, _)| name)
         .filter(|name| awaited.as_ref().is_none_or(|awaited| awaited == *name))
         .filter(|name| view.entries.get(*name).is_some_and(is_preparing))
@@ -603,15 +608,19 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
     let selected = selected(view);
     let scope = scope(view, &selected);
     let awaited = awaited(view, &selected);
+    let first = FirstNodes::find(view, &selected);
+    let is_next = |node: &Node| first.is_none_or(|first| first.include(view, node));
     let may_start = |name: &String, node: &Node| {
-        is_eligible(node) && awaited.as_ref().is_none_or(|awaited| awaited == name)
+        is_eligible(node) && is_next(node) && awaited.as_ref().is_none_or(|awaited| awaited == name)
     };
     let workers = workers(view, &selected, may_start);
-    let slots = free_slots(view, scope);
-    let preparing = view
-        .entries
-        .values()
-        .filter(|entry| is_preparing(entry))
+    let slots = free_slots(view, scope, first);
+    // Nodes that wait for others must not use up the preflights that those others need.
+    let are_workers_held = matches!(workers, Workers::WaitFor(_));
+    let preparing = selected
+        .iter()
+        .filter(|(_, node)| is_next(node) && (node.is_control_plane() || !are_workers_held))
+        .filter(|(name, _)| view.entries.get(*name).is_some_and(is_preparing))
         .count();
     let mut capacity = FreeSlots {
         slots,

@@ -609,10 +609,11 @@ impl Timeouts<'_> {
 }
 
 /// Returns the time in which a node with an unconfirmed change restores its configuration and
-/// reboots. Without a response or a gateway, its watchdog waits twice `fallbackAfterSeconds`.
+/// reboots. A change may get two boots. In each, the watchdog waits twice `fallbackAfterSeconds` if
+/// it lacks a response or a gateway.
 pub(crate) fn restore_seconds(spec: &NodeOpSpec) -> i64 {
     let fallback = i64::from(spec.fallback_after_seconds.unwrap_or_default());
-    i64::from(spec.reboot_timeout_seconds) + 2 * fallback
+    i64::from(spec.reboot_timeout_seconds) + 4 * fallback
 }
 
 /// Returns the timeout of the verification.

@@ -14,7 +14,7 @@ use crate::annotations::claims::{self, cordoned_by};
 use crate::annotations::writer;
 use crate::cleanup;
 use crate::node::recheck::has_left_verified_boot;
-use crate::node::unconfirmed::{CONTAINER_WAITS, until};
+use crate::node::unconfirmed::{CONTAINER_WAITS, SECOND_BOOT, until};
 use crate::objects::{ANNOTATION_BOOT_ID, reboot_pod_name, verify_pod, verify_pod_name};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -26,6 +26,7 @@ use crate::state::observed::{
 use crate::state::placement::has_substitute;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::stall::is_stalled;
+use crate::state::text::sentences;
 use crate::state::timeouts::restart_verification;
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::{soak, taints_and_devices};
@@ -66,11 +67,22 @@ pub(super) async fn verifying(
         return Ok(StepOutcome::InProgress);
     }
 
-    if has_confirmed_change(&pod) && entry.internal.unconfirmed.take().is_some() {
+    let confirmation = exit_code_of_confirmation(&pod);
+    if confirmation == Some(0) && entry.internal.unconfirmed.take().is_some() {
         restart_verification(entry, reconcile.now);
     }
-    if is_lost(&pod) {
-        return pods::replace_pod(reconcile, &pod).await;
+    // The second boot kills the confirming container, and the kubelet may report that before the
+    // new boot ID. The agent itself exits only with 0 or 1.
+    let is_killed = confirmation.is_some_and(|code| !matches!(code, 0 | 1));
+    let may_be_booting = entry.internal.unconfirmed.is_some() && (is_killed || !node.is_ready());
+    if is_killed || is_lost(&pod) {
+        return Ok(match pods::replace_pod(reconcile, &pod).await? {
+            StepOutcome::Wait(_, why) if may_be_booting => {
+                let cause = format!("The last Pod was interrupted: {}", why.cause);
+                await_confirmation(reconcile, &name, entry, &cause)
+            }
+            outcome => outcome,
+        });
     }
     if matches!(progress(&pod), Progress::Succeeded(_)) {
         if spec.disrupts() {
@@ -104,32 +116,54 @@ pub(super) async fn verifying(
             StepOutcome::failed(FailureReason::VerifyFailed, message)
         }
         Progress::Running => StepOutcome::InProgress,
-        Progress::Starting(_)
-            if node.is_ready()
-                && pods::runs_watchdog_container(&pod)
-                && pods::age(reconcile, &*pod) >= MIN_AGE =>
-        {
-            let reason = WaitReason::FallbackPending;
-            let end = reconcile
-                .timeouts(&name, entry.step)
-                .deadline(entry, reason, reconcile.now)
-                .unwrap_or(reconcile.now);
-            let what = format!("A Pod tries to confirm the change, {}.", until(end));
-            StepOutcome::wait(reason, format!("{what} {CONTAINER_WAITS}"))
-        }
-        Progress::Starting(_) => match pods::not_started(reconcile, node, &pod).await? {
-            StepOutcome::Wait(reason, why) if entry.internal.unconfirmed.is_some() => {
-                let next_step = "If this lasts, the node restores its configuration by itself.";
-                StepOutcome::wait(reason, Explanation::new(why.cause, next_step))
-            }
-            outcome => outcome,
-        },
+        Progress::Starting(_) => not_started(reconcile, node, entry, &pod).await?,
     })
 }
 
-fn has_confirmed_change(pod: &Pod) -> bool {
-    let exit = state(pod, WATCHDOG_CONTAINER).and_then(|confirm| confirm.terminated.as_ref());
-    exit.is_some_and(|exit| exit.exit_code == 0)
+fn exit_code_of_confirmation(pod: &Pod) -> Option<i32> {
+    let exit = state(pod, WATCHDOG_CONTAINER)?.terminated.as_ref()?;
+    Some(exit.exit_code)
+}
+
+/// Explains why the verify command has not started.
+async fn not_started(
+    reconcile: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+    pod: &Pod,
+) -> Result<StepOutcome> {
+    const RESTORES: &str = "If this lasts, the node restores its configuration by itself.";
+    let name = node.name_any();
+    if node.is_ready() && pods::runs_watchdog_container(pod) && pods::age(reconcile, pod) >= MIN_AGE
+    {
+        return Ok(await_confirmation(reconcile, &name, entry, CONTAINER_WAITS));
+    }
+    Ok(match pods::not_started(reconcile, node, pod).await? {
+        outcome if entry.internal.unconfirmed.is_none() => outcome,
+        // The second boot is no outage, so it must not call for an administrator.
+        StepOutcome::Wait(WaitReason::NodeNotReady, why) => {
+            await_confirmation(reconcile, &name, entry, &sentences([&*why.cause, RESTORES]))
+        }
+        StepOutcome::Wait(reason, why) => {
+            StepOutcome::wait(reason, Explanation::new(why.cause, RESTORES))
+        }
+        outcome => outcome,
+    })
+}
+
+fn await_confirmation(
+    reconcile: &ReconcileContext<'_>,
+    name: &str,
+    entry: &NodeStatus,
+    cause: &str,
+) -> StepOutcome {
+    let reason = WaitReason::FallbackPending;
+    let end = reconcile
+        .timeouts(name, entry.step)
+        .deadline(entry, reason, reconcile.now)
+        .unwrap_or(reconcile.now);
+    let what = format!("A Pod tries to confirm the change, {}", until(end));
+    StepOutcome::wait(reason, sentences([&what, cause, SECOND_BOOT]))
 }
 
 /// Warns if the kubelet does not have the minor version that the upgrade has installed. A binary on

@@ -510,7 +510,7 @@ mod configuration {
         let timeout = json!({"rebootTimeoutSeconds": 300});
         let mut world = after_failed_command(&["a", "b"], &timeout).await;
         let mut uids = std::collections::BTreeSet::new();
-        for _ in 0..440 {
+        for _ in 0..740 {
             for path in world.paths("-resolve") {
                 uids.insert(world.get(&path)["metadata"]["creationTimestamp"].to_string());
                 let rejected = json!({"status": {"phase": "Failed", "reason": "OutOfpods"}});
@@ -518,7 +518,7 @@ mod configuration {
             }
             world.reconcile_after(1).await;
         }
-        assert!((30..=60).contains(&uids.len()), "{}", uids.len());
+        assert!((50..=100).contains(&uids.len()), "{}", uids.len());
         assert!(world.claim_and_cordon("a").0);
         run_for(&mut world, 40).await;
         assert_failed(&world, "a", NodeReason::CommandFailed, "may still do so");
@@ -553,6 +553,51 @@ mod configuration {
             deadline.strftime("until %F %R UTC. The node may be waiting for its gateway");
         let message = message(&world, "a");
         assert!(message.contains(&expected.to_string()), "{message}");
+    }
+
+    /// Sets the state of the confirming container of the verify Pod.
+    fn set_confirmation(world: &World, phase: &str, state: &Value) {
+        let containers = [container("watchdog", state)];
+        let status = json!({"status": {"phase": phase, "initContainerStatuses": containers}});
+        world.patch(&world.paths("-verify")[0], status);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn second_boot_keeps_claim_and_replaces_killed_container() {
+        for code in [137, 143] {
+            let mut world = at_step(NodeStep::Verifying).await;
+            world.reconcile().await.unwrap();
+            let killed = json!({"terminated": {"exitCode": code, "reason": "Error"}});
+            set_confirmation(&world, "Failed", &killed);
+            run_for(&mut world, 30).await;
+            let pod = world.get(&world.paths("-verify")[0]);
+            assert!(pod["status"]["initContainerStatuses"].is_null());
+
+            // Each boot may take the watchdog twice the field, beside the reboot timeout.
+            world.set_ready("a", false);
+            run_for(&mut world, 2800).await;
+            assert_eq!(reason(&world, "a"), "FallbackPending");
+            assert!(message(&world, "a").ends_with("has changed boots twice."));
+            assert_eq!(world.claim_and_cordon("a"), (true, true));
+
+            world.boot("a", "second-boot");
+            world.set_ready("a", true);
+            run_for(&mut world, 30).await;
+            set_confirmation(&world, "Pending", &succeeded());
+            pass_verification(&mut world).await;
+            assert_eq!(world.entry("a").phase, NodePhase::Completed);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn preview_announces_first_worker() {
+        let fields = json!({"fallbackAfterSeconds": 300, "paused": true});
+        let mut world = rolling(&["a", "b", "c", "cp-1"], &fields);
+        world.set_ready("a", false);
+        settle(&mut world).await;
+        let groups = world.status().preview.unwrap().groups;
+        let order: Vec<_> = groups.iter().map(|group| group.first.join(" ")).collect();
+        assert_eq!(order, ["b", "cp-1", "c"]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -607,7 +652,7 @@ mod configuration {
         for keeps_claim in [true, false] {
             let mut world = at_step(NodeStep::Verifying).await;
             delete_operation(&world);
-            run_for(&mut world, 2300).await;
+            run_for(&mut world, 2900).await;
             assert!(world.claim_and_cordon("a").0);
             if keeps_claim {
                 tokio::time::sleep(std::time::Duration::from_secs(100)).await;

@@ -139,6 +139,79 @@ fn orders_control_plane_repairs_workers_own_node() {
     assert_eq!(case.order(Some("a")), ["s1", "s2", "c", "b", "a"]);
 }
 
+mod guarded {
+    use api_types::names::ANNOTATION_UNVERIFIED_COMMANDS;
+
+    use super::*;
+
+    fn case(names: &[&str]) -> Case {
+        let spec = json!({"command": ["true"], "cordon": true, "rebootOnSuccess": true,
+            "fallbackAfterSeconds": 300, "concurrency": 3, "stopOnFailure": false});
+        Case::new(&spec, names)
+    }
+
+    #[test]
+    fn one_worker_goes_first_and_alone() {
+        let mut case = case(&["a", "b", "c", "s1", "s2"]);
+        assert_eq!(case.due(), ["a"]);
+        assert_eq!(case.choose().start, ["a"]);
+        case.step("a", NodeStep::Soaking);
+        assert_eq!(case.choose().start, [""; 0]);
+        case.end("a", None);
+        assert_eq!(case.choose().start, ["s1"]);
+        case.end("s1", None);
+        case.end("s2", None);
+        assert_eq!(case.choose().start, ["b", "c"]);
+    }
+
+    #[test]
+    fn skipped_or_failed_worker_does_not_count() {
+        let mut case = case(&["a", "b", "c", "d", "s1"]);
+        case.end("a", None);
+        case.entries.get_mut("a").unwrap().reason = Some(NodeReason::Skipped);
+        case.end("b", Some(NodeReason::VerifyFailed));
+        assert_eq!(case.order(None), ["c", "s1", "d"]);
+    }
+
+    #[test]
+    fn control_plane_waits_only_for_worker_that_will_start() {
+        let mut case = case(&["a", "b", "s1"]);
+        case.change("a", |node| node.status = None);
+        case.annotate("b", ANNOTATION_DO_NOT_DISRUPT, "true");
+        assert_eq!(case.choose().start, ["s1"]);
+        case.busy_nodes.insert("a".into(), "shop/other".into());
+        assert_eq!(case.choose().start, [""; 0]);
+    }
+
+    #[test]
+    fn failed_and_unverified_nodes_precede_all() {
+        let mut case = case(&["a", "b", "c", "s1", "s2"]);
+        let marks = r#"[{"namespace":"shop","name":"rollout"}]"#;
+        case.annotate("s2", ANNOTATION_UNVERIFIED_COMMANDS, marks);
+        assert_eq!(case.choose().start, ["s2"]);
+        case.cordon_by("c", "shop/rollout@uid-0");
+        assert_eq!(case.order(None), ["s2", "c", "s1", "a", "b"]);
+    }
+
+    #[test]
+    fn required_control_plane_still_goes_first() {
+        let mut case = case(&["a", "s1"]);
+        case.node_op.spec.advanced.require_control_plane = true;
+        assert_eq!(case.order(None), ["s1", "a"]);
+    }
+
+    #[test]
+    fn waiting_workers_leave_preflight_to_control_plane() {
+        let workers: Vec<String> = (10..30).map(|number| format!("n{number}")).collect();
+        let names: Vec<&str> = workers.iter().map(String::as_str).chain(["s1"]).collect();
+        let mut case = case(&names);
+        case.entries.remove("s1");
+        assert_eq!(case.choose().preflight, [""; 0]);
+        case.end("n10", None);
+        assert_eq!(case.choose().preflight, ["s1"]);
+    }
+}
+
 #[test]
 fn selector_combines_with_named_nodes() {
     let mut spec = plain();
