@@ -5,6 +5,7 @@
 //! file has a mistake. Neither reports an error. Both use go-yaml, a port of libyaml, so this
 //! module uses libyaml too: parsers of YAML 1.2 accept and reject other files.
 
+mod declared;
 mod tree;
 
 use std::borrow::Cow;
@@ -12,10 +13,12 @@ use std::fmt;
 
 use serde_json::Value;
 
+pub use declared::{BOOT_STAGES, File, SshKey, Step, boot_order, steps};
+
 /// kairos-agent skips larger files.
 pub const MAX_BYTES: usize = (2 << 20) - 1;
 /// The only header that both readers know.
-const HEADER: &str = "#cloud-config";
+pub const HEADER: &str = "#cloud-config";
 const AGENT_HEADERS: [&str; 3] = [HEADER, "#kairos-config", "#node-config"];
 /// Both readers look for the header in this many lines.
 const HEADER_LINES: usize = 9;
@@ -52,6 +55,10 @@ pub enum MistakeKind {
     },
     /// The text is too large or too deeply nested.
     Limit,
+    /// The node's kairos-agent cannot read a value.
+    RejectedValue,
+    /// The node's kairos-agent does not know a key.
+    UnknownKey,
 }
 
 impl fmt::Display for Mistake {
@@ -69,6 +76,10 @@ impl fmt::Display for Mistake {
             MistakeKind::WrongType { field, expected } => {
                 format!("needs {expected} for {field} in line {line}")
             }
+            MistakeKind::RejectedValue => {
+                format!("has a value of the wrong type or format in line {line}")
+            }
+            MistakeKind::UnknownKey => format!("has a key that no boot reads in line {line}"),
             MistakeKind::Limit => format!(
                 "passes a limit in line {line}: 2 MiB, {} levels of nesting, or {} values with \
                  aliases expanded",
@@ -86,17 +97,44 @@ pub fn has_agent_header(text: &str) -> bool {
     first_lines(text).any(|line| AGENT_HEADERS.contains(&line))
 }
 
-/// Returns the text with a header that both of Kairos' readers find. yip allows only comments and
-/// empty lines above the header.
-pub fn with_header(text: &str) -> Cow<'_, str> {
-    let has_header = first_lines(text)
+/// Returns `true` if yip reads the keys of cloud-init, such as `users`, from a file with this text.
+/// yip allows only comments and empty lines above the header.
+pub fn has_yip_header(text: &str) -> bool {
+    first_lines(text)
         .take_while(|line| line.is_empty() || line.starts_with('#'))
-        .any(|line| line == HEADER);
-    if has_header {
+        .any(|line| line == HEADER)
+}
+
+/// Returns the text with a header that both of Kairos' readers find.
+pub fn with_header(text: &str) -> Cow<'_, str> {
+    if has_yip_header(text) {
         text.into()
     } else {
         format!("{HEADER}\n{text}").into()
     }
+}
+
+/// Returns the text with an empty comment in place of each header. yip then reads only `name` and
+/// `stages`, and reports their mistakes.
+pub fn without_header(text: &str) -> String {
+    let mut is_above_content = true;
+    text.split_inclusive('\n')
+        .map(|line| {
+            is_above_content &= line.starts_with('#') || line.trim_end().is_empty();
+            if is_above_content && line.trim_end() == HEADER {
+                "#\n"
+            } else {
+                line
+            }
+        })
+        .collect()
+}
+
+/// Returns the line of the key at this path, which consists of keys and of indexes in lists.
+/// Returns 1 if the text has no such key.
+pub fn line_of(text: &str, path: &[String]) -> usize {
+    let mistake = tree::read(&with_go_escapes(text), path).err();
+    mistake.map_or(1, |mistake| mistake.line)
 }
 
 fn first_lines(text: &str) -> impl Iterator<Item = &str> {
@@ -134,12 +172,16 @@ pub fn parse(text: &str) -> Result<Value, Mistake> {
 /// libyaml judges a text with an invalid and a valid escape in their places. Elsewhere, both are
 /// plain text.
 fn read_with_go_escapes(text: &str) -> Result<Value, Mistake> {
-    let judged = text.replace("\\/", "\\q").replace("\\'", "\\ '");
-    let content = tree::read(&judged)?;
+    let judged = with_go_escapes(text);
+    let content = tree::read(&judged, &[])?;
     if judged == text {
         return Ok(content);
     }
-    Ok(tree::read(text).unwrap_or(content))
+    Ok(tree::read(text, &[]).unwrap_or(content))
+}
+
+fn with_go_escapes(text: &str) -> String {
+    text.replace("\\/", "\\q").replace("\\'", "\\ '")
 }
 
 /// Returns the offset of a bracket that is nested far too deeply. libyaml reads a whole document

@@ -5,13 +5,14 @@ use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, BufReader, Write as _};
 use std::os::fd::AsFd as _;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::output::{ToolOutput, read_line};
@@ -24,6 +25,7 @@ pub struct Commands {
     variables: BTreeMap<OsString, OsString>,
     log: Arc<File>,
     timeout: Option<Duration>,
+    input: Option<Arc<File>>,
 }
 
 impl Commands {
@@ -33,6 +35,7 @@ impl Commands {
             variables: variables.into_iter().collect(),
             log: Arc::new(log),
             timeout: None,
+            input: None,
         };
         // The output of some commands is parsed, so it must not be translated.
         commands.with_variable("LC_ALL", "C")
@@ -67,6 +70,20 @@ impl Commands {
             timeout: Some(timeout),
             ..self.clone()
         }
+    }
+
+    /// Returns a copy for one command that reads `input`, which reaches neither a disk nor argv.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the process cannot open another file, or has no memory left.
+    pub fn with_input(&self, input: &[u8]) -> anyhow::Result<Self> {
+        let file = File::from(memfd_create("input", MemfdFlags::CLOEXEC)?);
+        file.write_all_at(input, 0)?;
+        Ok(Self {
+            input: Some(Arc::new(file)),
+            ..self.clone()
+        })
     }
 
     /// Returns the value of an environment variable, unless it is unset or not UTF-8.
@@ -201,12 +218,16 @@ impl Commands {
 
     fn command(&self, binary: &str, args: &[&dyn AsRef<OsStr>]) -> anyhow::Result<Command> {
         let path = self.find(binary);
+        let input = match &self.input {
+            Some(file) => file.try_clone()?.into(),
+            None => Stdio::null(),
+        };
         let mut command = Command::new(path.with_context(|| format!("{binary} is not installed"))?);
         command
             .args(args.iter().map(AsRef::as_ref))
             .env_clear()
             .envs(&self.variables)
-            .stdin(Stdio::null())
+            .stdin(input)
             .stderr(self.log.try_clone()?);
         Ok(command)
     }

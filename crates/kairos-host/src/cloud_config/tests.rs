@@ -93,6 +93,21 @@ fn header_is_added_unless_both_readers_find_it() {
     }
 }
 
+#[test]
+fn removing_header_keeps_lines_and_content() {
+    let text = "#cloud-config\n# a\n\n#cloud-config\r\na: '\n#cloud-config\n'";
+    assert_eq!(without_header(text), "#\n# a\n\n#\na: '\n#cloud-config\n'");
+}
+
+#[test]
+fn key_has_its_line() {
+    let text = "a: &a\n  x: 1\nb:\n- x: 1\n- y: 1\n  x: 1\n- <<: [*a]\n";
+    for (path, line) in [("b", 3), ("b 0 x", 4), ("b 1 x", 6), ("b 2 x", 2)] {
+        let path: Vec<String> = path.split(' ').map(str::to_owned).collect();
+        assert_eq!(line_of(text, &path), line, "{path:?}");
+    }
+}
+
 proptest! {
     #![proptest_config(seeded())]
 

@@ -53,8 +53,8 @@ enum Shape {
     Boolean,
 }
 
-/// Returns the first document.
-pub(super) fn read(text: &str) -> Result<Value, Mistake> {
+/// Returns the first document. Fails at the key with the path `wanted`, to learn its line.
+pub(super) fn read(text: &str, wanted: &[String]) -> Result<Value, Mistake> {
     let mut config = None;
     for document in yaml_serde::Deserializer::from_str(text) {
         let (shape, kind) = match config {
@@ -69,6 +69,7 @@ pub(super) fn read(text: &str) -> Result<Value, Mistake> {
             field: "the top level",
             shape,
             is_merged: false,
+            wanted,
         };
         let value = reader.deserialize(document).map_err(|error| Mistake {
             line: error.location().map_or(1, |location| location.line()),
@@ -91,6 +92,8 @@ struct Reader<'a> {
     shape: Shape,
     /// Whether this is the value of a merge key: a map of this shape, or a list of such maps.
     is_merged: bool,
+    /// The path from this value to the key at which to fail. Empty if that key is elsewhere.
+    wanted: &'a [String],
 }
 
 impl Reader<'_> {
@@ -128,6 +131,15 @@ impl Reader<'_> {
             is_merged: false,
             ..self
         }
+    }
+
+    /// Returns the reader for what lies below this key or index.
+    fn below(self, segment: &impl fmt::Display) -> Self {
+        let wanted = match self.wanted {
+            [first, rest @ ..] if *first == segment.to_string() => rest,
+            _ => &[],
+        };
+        Self { wanted, ..self }
     }
 
     fn value_of(self, key: &str) -> Self {
@@ -224,7 +236,14 @@ impl<'de> Visitor<'de> for Reader<'_> {
             _ => return self.wrong_type(),
         };
         let mut list = Vec::new();
-        while let Some(item) = items.next_element_seed(reader)? {
+        let reader_at = |index: usize| {
+            if self.is_merged {
+                reader
+            } else {
+                reader.below(&index)
+            }
+        };
+        while let Some(item) = items.next_element_seed(reader_at(list.len()))? {
             list.push(item);
         }
         Ok(list.into())
@@ -237,7 +256,11 @@ impl<'de> Visitor<'de> for Reader<'_> {
         }
         let mut map = Map::new();
         while let Some(key) = entries.next_key_seed(Key(self, &map))? {
-            let value = entries.next_value_seed(self.value_of(&key))?;
+            let mut reader = self.value_of(&key);
+            if !reader.is_merged {
+                reader = reader.below(&key);
+            }
+            let value = entries.next_value_seed(reader)?;
             map.insert(key, value);
         }
         let merged = match map.remove(MERGE_KEY) {
@@ -280,6 +303,9 @@ impl Visitor<'_> for Key<'_> {
         reader.count(key.len())?;
         if map.contains_key(key) {
             return reader.fail(MistakeKind::RepeatedKey);
+        }
+        if reader.wanted == [key] {
+            return reader.fail(MistakeKind::UnknownKey);
         }
         Ok(key.to_owned())
     }
