@@ -72,7 +72,7 @@ pub fn for_workloads(purpose: Purpose, node: &str, entry: &NodeStatus) -> Option
         Purpose::Rollback | Purpose::AutomaticRollback => {
             (!entry.internal.pod_lacks_image).then(|| CHECK_PERSISTENT_FILES.to_owned())
         }
-        Purpose::Command | Purpose::ImageCheck | Purpose::Recovery => None,
+        Purpose::Command | Purpose::ImageCheck | Purpose::Recovery | Purpose::NodeConfig => None,
     }
 }
 
@@ -84,7 +84,7 @@ pub fn for_down_node(purpose: Purpose, node: &Node, entry: &NodeStatus) -> Optio
             "Once it is Ready, `kubectl kairos rollback {}` verifies and uncordons it",
             node.name_any()
         )),
-        Purpose::Command | Purpose::ImageCheck | Purpose::Recovery => None,
+        Purpose::Command | Purpose::ImageCheck | Purpose::Recovery | Purpose::NodeConfig => None,
     }
 }
 

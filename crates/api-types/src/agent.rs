@@ -3,6 +3,7 @@
 //! A NodeOp pins the image of the node agent, so a newer controller or plugin may start an older
 //! agent. Subcommands and codes must keep their meaning.
 
+pub mod node_config;
 mod result;
 
 use std::str::FromStr;
@@ -70,7 +71,7 @@ pub enum NodeRole {
     ControlPlane,
 }
 
-/// A step of an upgrade or a rollback. Each is a subcommand of the node agent.
+/// A step of an upgrade, a rollback or a NodeConfig. Each is a subcommand of the node agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
 #[strum(serialize_all = "lowercase")]
 pub enum Step {

@@ -250,6 +250,12 @@ pub const ENV_NODE_IS_DRAINED: &str = "NODE_IS_DRAINED";
 /// upgrade, which then also reports on a node that passes.
 pub const ENV_PREVIEW: &str = "PREVIEW";
 
+/// Environment variable of the preflight and the command of a NodeConfig: its inline text.
+pub const ENV_CLOUD_CONFIG: &str = "CLOUD_CONFIG";
+
+/// Environment variable of the command of a NodeConfig: `status.contentHash` of its NodeOp.
+pub const ENV_CONTENT_HASH: &str = "CONTENT_HASH";
+
 /// Environment variable of the post-rollout Job: the NodeOp or its upgrade, as
 /// `KIND/NAMESPACE/NAME`.
 pub const ENV_ROLLOUT_OBJECT: &str = "ROLLOUT_OBJECT";

@@ -141,6 +141,7 @@ mod tests {
     fn docs_list_object_reasons_and_codes() {
         use strum::IntoEnumIterator as _;
 
+        use crate::agent::node_config::ConfigCode;
         use crate::agent::{OverridableCheck, UpgradeCode};
         use crate::osartifact::BuildReason;
 
@@ -148,6 +149,7 @@ mod tests {
             .map(|reason| reason.to_string())
             .chain(crate::conditions::Reason::iter().map(|reason| reason.to_string()))
             .chain(UpgradeCode::iter().map(|code| code.to_string()))
+            .chain(ConfigCode::iter().map(|code| code.to_string()))
             .chain(OverridableCheck::iter().map(|code| code.to_string()))
             .filter(|reason| !PAGE.contains(&format!("`{reason}`")))
             .collect();

@@ -264,6 +264,6 @@ fn default_concurrency() -> Concurrency {
     Concurrency::nodes(1)
 }
 
-fn default_fallback_after_seconds() -> i32 {
+pub(crate) fn default_fallback_after_seconds() -> i32 {
     600
 }

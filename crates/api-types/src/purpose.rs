@@ -1,5 +1,6 @@
 //! What a NodeOp is for. Pure.
 
+use crate::agent::node_config::is_node_config_command;
 use crate::nodeop::NodeOp;
 use crate::nodeopupgrade::upgrade_name;
 use crate::rollback::is_rollback_command;
@@ -26,6 +27,8 @@ pub enum Purpose {
     Rollback,
     /// An upgrade rolls its failed nodes back.
     AutomaticRollback,
+    /// A NodeConfig writes or removes its cloud config, and reboots.
+    NodeConfig,
 }
 
 impl NodeOp {
@@ -35,6 +38,7 @@ impl NodeOp {
         match upgrade_name(self) {
             None if rolls_back => Purpose::Rollback,
             None if self.spec.command == IMAGE_CHECK_COMMAND => Purpose::ImageCheck,
+            None if is_node_config_command(&self.spec.command) => Purpose::NodeConfig,
             None => Purpose::Command,
             Some(_) if rolls_back => Purpose::AutomaticRollback,
             Some(_) if self.spec.reboot_on_success => Purpose::Install,
@@ -54,6 +58,19 @@ impl Purpose {
             | Self::ImageCheck
             | Self::Recovery
             | Self::Rollback
+            | Self::AutomaticRollback
+            | Self::NodeConfig => false,
+        }
+    }
+
+    /// Returns `true` if the user decides what changes on the nodes, and their image stays.
+    pub fn is_user_change(self) -> bool {
+        match self {
+            Self::Command | Self::NodeConfig => true,
+            Self::ImageCheck
+            | Self::Install
+            | Self::Recovery
+            | Self::Rollback
             | Self::AutomaticRollback => false,
         }
     }
@@ -67,7 +84,7 @@ impl Purpose {
     pub fn is_part_of_upgrade(self) -> bool {
         match self {
             Self::Install | Self::Recovery | Self::AutomaticRollback => true,
-            Self::Command | Self::ImageCheck | Self::Rollback => false,
+            Self::Command | Self::ImageCheck | Self::Rollback | Self::NodeConfig => false,
         }
     }
 
@@ -75,7 +92,11 @@ impl Purpose {
     pub fn is_rollback(self) -> bool {
         match self {
             Self::Rollback | Self::AutomaticRollback => true,
-            Self::Command | Self::ImageCheck | Self::Install | Self::Recovery => false,
+            Self::Command
+            | Self::ImageCheck
+            | Self::Install
+            | Self::Recovery
+            | Self::NodeConfig => false,
         }
     }
 }

@@ -17,7 +17,7 @@ use api_types::agent::{
 };
 use api_types::names::{
     AGENT_CONTAINER, ANNOTATION_UNVERIFIED, CONTAINER_NAME, COPY_AGENT_CONTAINER,
-    ENV_API_SERVER_VERSIONS, ENV_HOST_DIR, ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT,
+    ENV_API_SERVER_VERSIONS, ENV_CONTENT_HASH, ENV_HOST_DIR, ENV_IMAGE_DIGEST, ENV_NODE_CREATED_AT,
     ENV_NODE_IS_DRAINED, ENV_NODE_IS_NEW, ENV_NODE_IS_UNVERIFIED, ENV_NODE_NAME, ENV_NODE_ROLE,
     ENV_NODE_RUNS_FAILED_SYSTEM, ENV_VERIFY_TIMEOUT_SECONDS, ENV_WORKER_VERSIONS,
     LABEL_EXCLUDE_FROM_BACKUP, LABEL_NODE, LABEL_NODEOP, LABEL_PREFLIGHT, LABEL_REBOOT, VALUE_TRUE,
@@ -266,6 +266,10 @@ pub fn job(
         let seconds = verify.active_deadline_seconds.to_string();
         environment.push(variable(ENV_VERIFY_TIMEOUT_SECONDS, &seconds));
     }
+    let status = node_op.status.as_ref();
+    if let Some(hash) = status.and_then(|status| status.content_hash.as_ref()) {
+        environment.push(variable(ENV_CONTENT_HASH, hash));
+    }
     let metadata = metadata(node_op, node, job_name(node_op, node), None);
     let mut pod_metadata = ObjectMeta {
         labels: metadata.labels.clone(),
@@ -331,7 +335,8 @@ fn command_namespaces(purpose: Purpose) -> PodSpec {
         | Purpose::Install
         | Purpose::Recovery
         | Purpose::Rollback
-        | Purpose::AutomaticRollback => PodSpec::default(),
+        | Purpose::AutomaticRollback
+        | Purpose::NodeConfig => PodSpec::default(),
     }
 }
 
@@ -684,11 +689,16 @@ pub fn pre_rollout_job(node_op: &NodeOp, cron_job: CronJob) -> Job {
     }
 }
 
-/// Returns the operation's image as its spec or the default names it.
+/// Returns the operation's image as its spec or the default names it. The default of a NodeConfig
+/// is the node agent.
 pub fn image_name<'a>(node_op: &'a NodeOp, settings: &'a BuildSettings) -> &'a str {
     let recorded = image::recorded(node_op).map(|image| &image.name);
     let name = recorded.or(node_op.spec.image.as_ref());
-    name.unwrap_or(&settings.default_image)
+    match (name, agent_image(&node_op.spec, settings)) {
+        (Some(name), _) => name,
+        (None, Some(agent)) if node_op.purpose() == Purpose::NodeConfig => agent,
+        (None, _) => &settings.default_image,
+    }
 }
 
 /// Returns how the next preflight Pod asks for the operation's image.

@@ -220,7 +220,8 @@ async fn update_status(
         after.start_time = Some(Time(selection::start_time(node_op, &reconcile.nodes, now)));
     }
     after_last_node::record_started_nodes(&node_op.spec, &mut after);
-    after.image = acted.image;
+    after.image = acted.resolved.image;
+    after.content_hash = acted.resolved.content_hash;
     if let Some(blocker) = rejection_of_node(&acted.errors) {
         status::block(&mut after, node_op.metadata.generation, blocker, now);
     }

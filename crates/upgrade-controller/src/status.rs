@@ -76,6 +76,7 @@ pub(crate) fn mirror(
         summary,
         scope: _,
         image,
+        content_hash: _,
         current,
         rollout,
         preview,

@@ -1,6 +1,7 @@
 //! Prints three lists as JSON: the CRDs to install, the same with descriptions, and the reasons
 //! that no CRD enumerates. `cargo xtask generate` runs it.
 
+use api_types::agent::node_config::ConfigCode;
 use api_types::agent::{OverridableCheck, UpgradeCode};
 use api_types::conditions::Reason;
 use api_types::crds;
@@ -12,6 +13,7 @@ fn main() -> Result<(), serde_json::Error> {
         .map(|reason| reason.to_string())
         .chain(BuildReason::iter().map(|reason| reason.to_string()))
         .chain(UpgradeCode::iter().map(|code| code.to_string()))
+        .chain(ConfigCode::iter().map(|code| code.to_string()))
         .chain(OverridableCheck::iter().map(|check| check.to_string()))
         .collect();
     let lists = (crds::all(), crds::described(), reasons);

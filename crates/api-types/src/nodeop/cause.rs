@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{NodePhase, NodeReason, NodeState, NodeStatus, NodeStep};
+use crate::agent::node_config::ConfigCode;
 use crate::agent::{OverridableCheck, UpgradeCode, code_of};
 
 impl NodeStatus {
@@ -23,7 +24,10 @@ impl NodeStatus {
                 | UpgradeCode::RolledBack,
             ) => false,
             Some(_) => true,
-            None => code_of::<OverridableCheck>(report).is_some(),
+            None => {
+                code_of::<OverridableCheck>(report).is_some()
+                    || code_of(report).is_some_and(ConfigCode::is_failure)
+            }
         };
         if is_failure {
             report.split(' ').next()

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::NodeOp;
+use crate::Purpose;
 use crate::names::{ANNOTATION_DRAIN_DEFAULTS, VALUE_UPGRADE};
 
 /// Options for evicting Pods from a node. Evictions respect PodDisruptionBudgets. If these options
@@ -34,8 +35,8 @@ pub struct DrainOptions {
 
     /// Also evict Pods with emptyDir volumes, whose data is lost. If false, they keep their data
     /// and restart in place on a node that reboots; any other node fails before anything is
-    /// changed. If not set: false, unless the NodeOp is a rollback, belongs to an upgrade, or has
-    /// the annotation operator.kairos.io/drain-defaults: upgrade.
+    /// changed. If not set: false, unless the NodeOp is a rollback, belongs to an upgrade or a
+    /// NodeConfig, or has the annotation operator.kairos.io/drain-defaults: upgrade.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delete_empty_dir_data: Option<bool>,
 
@@ -67,6 +68,7 @@ impl NodeOp {
         let defaults = self.annotations().get(ANNOTATION_DRAIN_DEFAULTS);
         let drains_like_upgrade = purpose.is_part_of_upgrade()
             || purpose.is_rollback()
+            || purpose == Purpose::NodeConfig
             || defaults.is_some_and(|defaults| defaults == VALUE_UPGRADE);
         // Without a reboot, no Pod can restart in place.
         if !drains_like_upgrade || !self.spec.reboot_on_success {

@@ -55,6 +55,10 @@ pub struct NodeOpStatus {
     /// plain command.
     pub image: Option<ResolvedImage>,
 
+    /// Only for a NodeConfig: the first 16 digits of the SHA-256 of the cloud config that all nodes
+    /// get. Set by the first preflight that passes.
+    pub content_hash: Option<String>,
+
     /// The next maintenance window, the state of the pre-rollout Job, and why new nodes are not
     /// included. Not set if there is nothing to report.
     pub rollout: Option<RolloutStatus>,

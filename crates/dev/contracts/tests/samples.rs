@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use api_types::agent::node_config::ConfigCode;
 use api_types::agent::{
     OverridableCheck, RebootCode, StepResult, UpgradeCode, UpgradeOptions, WatchdogBlocker,
     watchdog_seconds,
@@ -86,6 +87,7 @@ fn samples_of_agent_reports_keep_their_codes() {
         .map(|code| code.to_string())
         .chain(OverridableCheck::iter().map(|code| code.to_string()))
         .chain(WatchdogBlocker::iter().map(|code| code.to_string()))
+        .chain(ConfigCode::iter().map(|code| code.to_string()))
         .chain(RebootCode::iter().map(|code| code.to_string()))
         .collect();
     let mut without_sample = known.clone();

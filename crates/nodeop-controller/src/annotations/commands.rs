@@ -5,9 +5,9 @@
 //! its verification on the first node, and the user replaces the NodeOp. Without this mark, the new
 //! NodeOp would skip that node and change the second one, and the last replacement would complete.
 
+use api_types::NodeExt as _;
 use api_types::names::{ANNOTATION_RETRY_OF, ANNOTATION_UNVERIFIED_COMMANDS};
 use api_types::nodeop::NodeOp;
-use api_types::{NodeExt as _, Purpose};
 use k8s_openapi::api::core::v1::Node;
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +58,7 @@ pub(crate) enum Remainder {
 
 /// Returns `true` for a user's NodeOp that reboots.
 pub(crate) fn leaves_marks(node_op: &NodeOp) -> bool {
-    node_op.spec.reboot_on_success && node_op.purpose() == Purpose::Command
+    node_op.spec.reboot_on_success && node_op.purpose().is_user_change()
 }
 
 fn marks(node: &Node) -> serde_json::Result<Vec<Mark>> {

@@ -12,6 +12,7 @@
 //! The transitions of `pending-verification` are here too, and `verification` explains that
 //! annotation. Pure.
 
+use api_types::NodeExt as _;
 use api_types::conditions::Reason;
 use api_types::names::{
     ANNOTATION_FAILED_SYSTEM, ANNOTATION_NEXT_BOOT, ANNOTATION_PENDING_VERIFICATION,
@@ -20,7 +21,6 @@ use api_types::names::{
 use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{NodeOp, NodeReason, NodeState, NodeStatus, NodeStep, Recheck};
 use api_types::nodeopupgrade::upgrade_name;
-use api_types::{NodeExt as _, Purpose};
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::report::Report;
@@ -97,7 +97,7 @@ impl NodeRecord<'_> {
     /// Like [`keep_image`](Self::keep_image), after a success of this NodeOp. A user's command does
     /// not check what the node boots next, so its success says nothing about an unbooted image.
     pub(crate) fn accept_system(&mut self, node_op: &NodeOp) {
-        if node_op.purpose() != Purpose::Command || !verification::awaits_boot(self.node()) {
+        if !node_op.purpose().is_user_change() || !verification::awaits_boot(self.node()) {
             self.keep_image();
         }
     }

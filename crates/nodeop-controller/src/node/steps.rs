@@ -39,6 +39,14 @@ use crate::workloads::soak;
 
 pub(crate) use finish::uncordon_last_nodes;
 
+/// What the first preflight reports is binding for the other nodes.
+pub(crate) struct Resolved {
+    /// `status.image`.
+    pub image: Option<ResolvedImage>,
+    /// `status.contentHash`.
+    pub content_hash: Option<String>,
+}
+
 /// What the step of one node has led to.
 pub(crate) enum NodeUpdate {
     /// The next status entry, or `None` if the operation forgets the node because nothing has
@@ -82,13 +90,12 @@ impl Suspended {
     }
 }
 
-/// Reconciles one node. A preflight may add to `image`, which all nodes of the pass share, because
-/// the first digest that one of them reports is binding for the others.
+/// Reconciles one node. A preflight may add to `resolved`, which all nodes of the pass share.
 pub(crate) async fn reconcile_node(
     reconcile: &ReconcileContext<'_>,
     name: &str,
     before: &NodeStatus,
-    image: &Mutex<Option<ResolvedImage>>,
+    resolved: &Mutex<Resolved>,
 ) -> Result<NodeUpdate> {
     let mut entry = before.clone();
     let node = find_node(reconcile, name, &entry).await?;
@@ -108,7 +115,7 @@ pub(crate) async fn reconcile_node(
         Some(node) if is_down_while_none_may_start(reconcile, node, &entry) => {
             return Ok(NodeUpdate::Entry(None));
         }
-        Some(node) => match run_step(reconcile, node, &mut entry, image).await {
+        Some(node) => match run_step(reconcile, node, &mut entry, resolved).await {
             Ok(StepVerdict::Own(outcome)) => outcome,
             Ok(StepVerdict::FailOthers(suspects, afterward)) => {
                 let suspended = Suspended {
@@ -228,7 +235,7 @@ async fn run_step(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
-    image: &Mutex<Option<ResolvedImage>>,
+    resolved: &Mutex<Resolved>,
 ) -> Result<StepVerdict> {
     use StepVerdict::Own;
 
@@ -240,7 +247,7 @@ async fn run_step(
     }
     let verdict = match entry.step {
         None | Some(NodeStep::Preflight) => {
-            let outcome = preflight::preflight(reconcile, node, entry, image).await?;
+            let outcome = preflight::preflight(reconcile, node, entry, resolved).await?;
             Own(fallback::await_fallback(node, outcome))
         }
         Some(NodeStep::Unknown) => Own(StepOutcome::InProgress),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use api_types::NodeExt as _;
-use api_types::nodeop::{NodeOp, NodeOpStatus, NodePhase, NodeStatus, NodeStep, ResolvedImage};
+use api_types::nodeop::{NodeOp, NodeOpStatus, NodePhase, NodeStatus, NodeStep};
 use futures::future::{join, ready};
 use futures::{StreamExt as _, stream};
 use kube::ResourceExt as _;
@@ -13,7 +13,7 @@ use tracing::Instrument as _;
 
 use crate::cleanup::{self, FailedPods};
 use crate::context::Context;
-use crate::node::steps::{NodeUpdate, reconcile_node, uncordon_last_nodes};
+use crate::node::steps::{NodeUpdate, Resolved, reconcile_node, uncordon_last_nodes};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{self, Selection};
 use crate::state::entry::{StepOutcome, new_entry};
@@ -31,19 +31,23 @@ pub(super) struct Acted {
     pub entries: Entries,
     /// The nodes whose entries are unchanged because of an error.
     pub errors: Errors,
-    /// `status.image`, with what the preflights have added.
-    pub image: Option<ResolvedImage>,
+    /// What the status had, with what the preflights have added.
+    pub resolved: Resolved,
 }
 
 /// Runs the steps of all unfinished nodes. An error on one node does not stop the others.
 pub(super) async fn act(reconcile: &ReconcileContext<'_>, mut entries: Entries) -> Result<Acted> {
-    let image = Mutex::new(image::recorded(reconcile.node_op).cloned());
+    let status = reconcile.node_op.status.as_ref();
+    let resolved = Mutex::new(Resolved {
+        image: image::recorded(reconcile.node_op).cloned(),
+        content_hash: status.and_then(|status| status.content_hash.clone()),
+    });
     let span = |name: &str| tracing::info_span!("node", node = name);
     let reconciles: Vec<_> = entries
         .iter()
         .filter(|(_, entry)| !entry.is_finished())
         .map(|(name, entry)| {
-            let update = reconcile_node(reconcile, name, entry, &image).instrument(span(name));
+            let update = reconcile_node(reconcile, name, entry, &resolved).instrument(span(name));
             join(ready(name.clone()), update)
         })
         .collect();
@@ -87,7 +91,7 @@ pub(super) async fn act(reconcile: &ReconcileContext<'_>, mut entries: Entries) 
     Ok(Acted {
         entries,
         errors,
-        image: image.into_inner(),
+        resolved: resolved.into_inner(),
     })
 }
 

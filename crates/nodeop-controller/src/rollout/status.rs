@@ -186,6 +186,7 @@ pub(crate) fn next(
         summary: Some(counts),
         scope: (has_started || before.scope.is_some()).then_some(selection.scope),
         image: before.image,
+        content_hash: before.content_hash,
         current: current(&entries),
         rollout: Some(rollout).filter(|rollout| *rollout != RolloutStatus::default()),
         preview: if node_op.spec.paused && !has_started {

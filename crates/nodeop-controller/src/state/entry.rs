@@ -213,7 +213,8 @@ fn undoes_change(entry: &NodeStatus) -> bool {
 /// Says what a node waits for while its step is proceeding normally.
 fn activity(entry: &NodeStatus, purpose: Purpose) -> &'static str {
     const SELECTING: &str = "Selecting the previous image for the next boot.";
-    // The user of an upgrade or a rollback has given no command.
+    const WRITING: &str = "Writing the cloud config to the node.";
+    // The user of an upgrade, a rollback or a NodeConfig has given no command.
     let (starting, running) = match purpose {
         Purpose::Command | Purpose::ImageCheck => {
             ("Creating the Job.", "Waiting for the command to finish.")
@@ -223,6 +224,7 @@ fn activity(entry: &NodeStatus, purpose: Purpose) -> &'static str {
             "Writing the image to the node.",
         ),
         Purpose::Rollback | Purpose::AutomaticRollback => (SELECTING, SELECTING),
+        Purpose::NodeConfig => (WRITING, WRITING),
     };
     match entry.step {
         None => "",

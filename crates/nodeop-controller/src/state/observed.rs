@@ -1,5 +1,6 @@
 //! Interprets Nodes, Jobs and Pods. Pure functions of the objects as the API server has them.
 
+use api_types::agent::node_config::ConfigCode;
 use api_types::agent::{OverridableCheck, StepResult, UpgradeCode};
 use api_types::identifier;
 use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, COPY_AGENT_CONTAINER, WATCHDOG_CONTAINER};
@@ -302,6 +303,7 @@ fn explanation(ended: &ContainerStateTerminated) -> Option<Explanation> {
     let result = result(ended);
     let is_complete = result.next_step.is_some()
         || result.code::<UpgradeCode>().is_some()
+        || result.code::<ConfigCode>().is_some()
         || result.code::<OverridableCheck>().is_some();
     if !is_complete || result.text.is_empty() {
         return None;

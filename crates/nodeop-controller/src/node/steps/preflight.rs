@@ -1,8 +1,9 @@
 //! The steps in which nothing changes on the node: Preflight and Waiting.
 
-use api_types::agent::{OverridableCheck, UpgradeCode};
+use api_types::agent::node_config::{self, ConfigCode};
+use api_types::agent::{OverridableCheck, UpgradeCode, code_of};
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, Recheck, ResolvedImage};
-use api_types::{NodeExt as _, PodExt as _};
+use api_types::{NodeExt as _, PodExt as _, Purpose};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -10,6 +11,7 @@ use operator_runtime::names::short_hash;
 use parking_lot::Mutex;
 use serde_json::json;
 
+use super::Resolved;
 use super::pods::{self, Created};
 use crate::annotations::commands::{self, Remainder};
 use crate::annotations::{claims, marks};
@@ -18,6 +20,7 @@ use crate::node::control_plane::unconfirmed_role;
 use crate::objects::{agent_image, image_name, image_request, preflight_pod};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{StepOutcome, cause_of_wait, has_preflight, set_warning};
+use crate::state::explanation::Explanation;
 use crate::state::image::{self, Observation, Pull, Request, Verdict};
 use crate::state::observed::{
     MIN_AGE, Progress, annotation, describe_failure, failed_result, is_lost, progress, pull,
@@ -40,7 +43,7 @@ pub(super) async fn preflight(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
-    image: &Mutex<Option<ResolvedImage>>,
+    resolved: &Mutex<Resolved>,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
     if let Some(outcome) = unavailable(reconcile, node) {
@@ -82,9 +85,15 @@ pub(super) async fn preflight(
             _ => pods::replace_pod(reconcile, &pod).await,
         };
     }
-    let verdict = judge_image(reconcile, node, &pod, &mut image.lock());
+    let verdict = judge_image(reconcile, node, &pod, &mut resolved.lock().image);
     match verdict {
-        Verdict::Keep => follow_pod(reconcile, node, entry, &pod).await,
+        Verdict::Keep => {
+            let outcome = judge_content(reconcile, entry, &pod, &mut resolved.lock().content_hash);
+            match outcome {
+                Some(outcome) => Ok(outcome),
+                None => follow_pod(reconcile, node, entry, &pod).await,
+            }
+        }
         Verdict::Replace => {
             cleanup::delete_pod(reconcile.context, &pod).await?;
             Ok(match (pull(&pod), recorded_pull_error(entry)) {
@@ -133,6 +142,37 @@ fn judge_image(
         needs_digest: reconcile.node_op.spec.advanced.preflight_needs_image_digest,
     };
     image::observe(image, &observation)
+}
+
+/// Compares the content that the preflight of a NodeConfig has read with that of the first node.
+/// Returns `None` if the Pod's result means what it means in any other operation.
+fn judge_content(
+    reconcile: &ReconcileContext<'_>,
+    entry: &mut NodeStatus,
+    pod: &Pod,
+    content_hash: &mut Option<String>,
+) -> Option<StepOutcome> {
+    if reconcile.node_op.purpose() != Purpose::NodeConfig {
+        return None;
+    }
+    let report = pods::report(pod)?;
+    let found = node_config::reported_hash(&report)?;
+    let expected = content_hash.get_or_insert_with(|| found.to_owned());
+    if found != expected.as_str() {
+        let result = node_config::other_content(found, expected);
+        entry.report = result.report;
+        let explanation = Explanation {
+            cause: result.text,
+            next_step: result.next_step,
+        };
+        let reason = FailureReason::PreflightFailed;
+        return Some(StepOutcome::failed(reason, explanation));
+    }
+    if code_of(&report) != Some(ConfigCode::ConfigChecked) {
+        return None;
+    }
+    entry.internal.skips_command = false;
+    Some(StepOutcome::Next(NodeStep::Waiting))
 }
 
 /// Returns `true` if the registry may still answer in time: the kubelet has had only a few
