@@ -6,6 +6,7 @@
 //! | [`plan`] | tells the watchdog what to guard, in its hook, which also resets a boot that hangs |
 //! | `notes` | what the watchdog remembers across boots, and reports to the steps |
 //! | `configuration` | saves and restores the configuration around a NodeOp's change |
+//! | `declared`, `config_check` | find the node's cloud configs, and ask its kairos-agent about one |
 //! | `image_files` | gives the previous image its files in persistent directories back |
 //! | `last_upgrade` | records what the last upgrade has left in the slots |
 //! | `datastore` | decides whether the previous image can read the node's datastore |
@@ -14,8 +15,10 @@
 //! | `files`, `commands`, `log` | write files, find the node's commands, and write log lines |
 
 pub(crate) mod commands;
+pub(crate) mod config_check;
 pub(crate) mod configuration;
 pub(crate) mod datastore;
+pub(crate) mod declared;
 pub(crate) mod files;
 pub(crate) mod hooks;
 pub(crate) mod image_files;

@@ -20,7 +20,9 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use steps::{boot, chroot, configuration, container, enter, image, reboot, rollback, upgrade};
+use steps::{
+    boot, chroot, configuration, container, enter, image, node_config, reboot, rollback, upgrade,
+};
 
 /// Checks, reboots, upgrades or rolls back a node.
 #[derive(Clone, Debug, Parser)]
@@ -50,6 +52,8 @@ pub enum Step {
     Rollback(rollback::RollbackArgs),
     /// Runs one step of the fallback for a NodeOp's change.
     Configuration(configuration::ConfigurationArgs),
+    /// Checks or writes the cloud config of a NodeConfig.
+    NodeConfig(node_config::NodeConfigArgs),
     /// Undoes an upgrade or a NodeOp's change unless the node works with it. Runs on the node.
     #[command(subcommand)]
     Watchdog(at_boot::watchdog::Command),
@@ -79,6 +83,7 @@ pub fn main() -> anyhow::Result<ExitCode> {
         Step::Configuration(args) => {
             container::run(|container| configuration::run(args, container))
         }
+        Step::NodeConfig(args) => container::run(|container| node_config::run(args, container)),
         Step::Reboot(args) => reboot::run(args).map(succeeded),
         Step::Copy(args) => image::copy(args).map(succeeded),
         Step::Chroot(args) => chroot::run(args).map(succeeded),

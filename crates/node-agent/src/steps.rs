@@ -10,6 +10,7 @@
 //! | [`upgrade`] | installs the container's image on the node, and arms the rollback watchdog |
 //! | [`rollback`] | makes the node boot its passive image |
 //! | [`configuration`] | lets a NodeOp's change undo itself, with the same watchdog |
+//! | [`node_config`] | checks and writes the cloud config of a NodeConfig |
 //! | `watchdog` | what both need to arm the watchdog, and to read its reports |
 //! | `control_plane` | finds the control-plane components that have to be back after an upgrade |
 //! | `failure`, `cause` | how a step fails, and the cause of a failed write |
@@ -24,6 +25,7 @@ mod control_plane;
 pub mod enter;
 mod failure;
 pub mod image;
+pub mod node_config;
 mod power;
 pub mod reboot;
 pub mod rollback;

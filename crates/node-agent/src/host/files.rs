@@ -24,6 +24,11 @@ pub(crate) fn write_executable(path: &Path, content: &[u8]) -> io::Result<()> {
     write_with_mode(path, content, 0o700)
 }
 
+/// Like [`write_atomically`], for a file that only root may read.
+pub(crate) fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
+    write_with_mode(path, content, 0o600)
+}
+
 fn write_with_mode(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let unfinished = path.with_added_extension("new");
     let write = || {

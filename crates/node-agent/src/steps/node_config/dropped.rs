@@ -1,0 +1,362 @@
+//! Takes back the files, time settings and SSH keys that an edit has dropped from a cloud config.
+//!
+//! Kairos only ever adds them, so on a persistent partition they would stay for ever. Before a
+//! NodeConfig first declares such an *item*, its *original* is recorded: a copy of the file or the
+//! line, or the fact that there was none. When no cloud config of the node declares the item any
+//! more, the original comes back, unless something else has changed the item since.
+//!
+//! The originals belong to the node. If `a` replaces a file, `b` replaces it too, and both drop it,
+//! the node gets the file from before `a`, and never the version of `a`.
+//!
+//! An item without a record is from a file that was taken over, and is removed. If the image has
+//! such a file, Kairos copies it back at the next boot.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirBuilder, Metadata, OpenOptions};
+use std::io::{self, Read};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use kairos_host::cloud_config::{self, SshKey};
+use kairos_host::root::HostRoot;
+
+use super::short_hash;
+use crate::host::declared::{
+    ORIGINALS, authorized_keys, cloud_configs, is_persistent, read_cloud_config,
+};
+use crate::host::files::{remove_file, unless_missing};
+
+/// The files to which yip writes time settings, in its present and in earlier versions.
+const TIME_FILES: [&str; 2] = [
+    "/etc/systemd/timesyncd.conf.d/10-yip.conf",
+    "/etc/systemd/timesyncd.conf",
+];
+/// The extension of the empty record of an item that did not exist.
+const ABSENT: &str = "absent";
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Item {
+    File(String),
+    TimeSetting { file: &'static str, key: String },
+    SshKey(SshKey),
+}
+
+/// What one step writes to an item.
+struct Declaration {
+    /// `None` unless it is literal.
+    value: Option<Vec<u8>>,
+    is_conditional: bool,
+}
+
+type Declared = BTreeMap<Item, Vec<Declaration>>;
+
+/// Returns what a cloud config declares, which is nothing if Kairos cannot parse it.
+fn declared(text: Option<&str>) -> Declared {
+    let mut items = Declared::new();
+    for step in cloud_config::steps("", text.unwrap_or_default()).unwrap_or_default() {
+        // That stage runs in the initramfs, whose paths are not those of the node.
+        if step.stage.starts_with("rootfs") {
+            continue;
+        }
+        let files = step
+            .files
+            .into_iter()
+            .map(|file| (Item::File(file.path), file.content));
+        let settings = step.time_settings.into_iter().flat_map(|(key, value)| {
+            TIME_FILES.map(|file| {
+                let key = key.clone();
+                (Item::TimeSetting { file, key }, Some(value.clone().into()))
+            })
+        });
+        let keys = step
+            .ssh_keys
+            .into_iter()
+            .map(|key| (Item::SshKey(key), None));
+        for (item, value) in files.chain(settings).chain(keys) {
+            items.entry(item).or_default().push(Declaration {
+                value,
+                is_conditional: step.is_conditional,
+            });
+        }
+    }
+    items
+}
+
+impl Item {
+    /// Returns the name of the record of its original.
+    fn record_name(&self) -> String {
+        let (kind, id) = match self {
+            Self::File(path) => ("file", path.clone()),
+            Self::TimeSetting { file, key } => ("time", format!("{file} {key}")),
+            Self::SshKey(SshKey { user, key }) => ("key", format!("{user} {key}")),
+        };
+        format!("{kind}-{}", short_hash(id.as_bytes()))
+    }
+
+    /// Returns the value of the item if this line of its file has it.
+    fn value_in<'a>(&self, line: &'a [u8]) -> Option<&'a str> {
+        let line = str::from_utf8(line).ok()?.trim();
+        match self {
+            Self::File(_) => None,
+            Self::TimeSetting { key, .. } => {
+                let (name, value) = line.split_once('=')?;
+                (name.trim() == key).then(|| value.trim().trim_matches(['`', '"']))
+            }
+            Self::SshKey(key) => (line == key.key).then_some(line),
+        }
+    }
+}
+
+/// The change of one cloud config on a node.
+pub(super) struct Edit<'a> {
+    host: &'a HostRoot,
+    old: Declared,
+    new: Declared,
+    /// What the node's other cloud configs declare.
+    others: BTreeSet<Item>,
+    /// The `authorized_keys` of each user.
+    key_files: BTreeMap<String, String>,
+}
+
+impl<'a> Edit<'a> {
+    pub(super) fn new(
+        host: &'a HostRoot,
+        path: &str,
+        old: Option<&str>,
+        new: Option<&str>,
+    ) -> anyhow::Result<Self> {
+        let mut others = BTreeSet::new();
+        for other in cloud_configs(host)? {
+            if other != path {
+                others.extend(declared(read_cloud_config(host, &other)?.as_deref()).into_keys());
+            }
+        }
+        Ok(Self {
+            host,
+            old: declared(old),
+            new: declared(new),
+            others,
+            key_files: authorized_keys(host)?,
+        })
+    }
+
+    /// Records the originals of the items that the edit adds.
+    pub(super) fn keep_originals(&self) -> anyhow::Result<()> {
+        let mut directory = DirBuilder::new();
+        directory.recursive(true).mode(0o700);
+        let added = self.new.keys().filter(|item| !self.old.contains_key(item));
+        for item in added {
+            let record = self.record(item);
+            let absent = record.with_extension(ABSENT);
+            // If nothing declares the item, a record is left over, and may be out of date.
+            if self.others.contains(item) && (record.exists() || absent.exists()) {
+                continue;
+            }
+            let keep = || {
+                directory.create(self.host.join(ORIGINALS))?;
+                unless_missing(fs::remove_file(&record))?;
+                unless_missing(fs::remove_file(&absent))?;
+                if !self.copy(item, &record)? {
+                    fs::write(&absent, "")?;
+                }
+                io::Result::Ok(())
+            };
+            keep().with_context(|| format!("failed to keep an original in {ORIGINALS}"))?;
+        }
+        Ok(())
+    }
+
+    /// Returns `false` if the node does not have the item.
+    fn copy(&self, item: &Item, record: &Path) -> io::Result<bool> {
+        let Some((file, metadata)) = self.file_of(item)? else {
+            return Ok(false);
+        };
+        if let Item::File(_) = item {
+            return replace(record, fs::File::open(file)?, &metadata).map(|()| true);
+        }
+        let content = fs::read(file)?;
+        let line = lines(&content).rfind(|line| item.value_in(line).is_some());
+        line.map_or(Ok(false), |line| {
+            replace(record, line, &metadata).map(|()| true)
+        })
+    }
+
+    /// Puts the originals of the dropped items back. Returns warnings about those that stay.
+    pub(super) fn take_back_dropped(&self) -> anyhow::Result<Vec<String>> {
+        let mut changed = Vec::new();
+        let mut has_remote_keys = false;
+        for (item, declarations) in self.dropped() {
+            let path = self.path_of(item).unwrap_or_default();
+            let failed = || format!("failed to take back what was dropped from {path}");
+            match item {
+                Item::SshKey(key) if key.is_remote() => has_remote_keys = true,
+                Item::File(_) => {
+                    let outcome = self.take_back_file(item, declarations);
+                    if outcome.with_context(failed)? == Outcome::Changed {
+                        changed.push(path);
+                    }
+                }
+                Item::TimeSetting { .. } | Item::SshKey(_) => {
+                    self.take_back_line(item, declarations)
+                        .with_context(failed)?;
+                }
+            }
+        }
+        let files = changed.first().map(|path| {
+            let (count, path) = (changed.len(), path.escape_debug());
+            format!("Dropped files stay if they may have changed since: {path} ({count} in all).")
+        });
+        let keys = has_remote_keys.then(|| {
+            "SSH keys that Kairos has downloaded stay in authorized_keys until you remove them."
+                .to_owned()
+        });
+        Ok(files.into_iter().chain(keys).collect())
+    }
+
+    fn take_back_file(&self, item: &Item, declarations: &[Declaration]) -> io::Result<Outcome> {
+        let Some((file, metadata)) = self.file_of(item)? else {
+            return Ok(Outcome::Gone);
+        };
+        let mut is_as_declared = false;
+        for declaration in declarations {
+            is_as_declared |= match &declaration.value {
+                Some(content) => {
+                    metadata.len() == content.len() as u64 && fs::read(&file)? == *content
+                }
+                // The next boot would have overwritten any change.
+                None => !declaration.is_conditional,
+            };
+        }
+        let original = self.original(item)?;
+        match original {
+            Some(original) if is_as_declared => replace(&file, &original, &original.metadata()?)?,
+            None if is_as_declared => fs::remove_file(file)?,
+            // No step has run on this node, or an earlier attempt has put the original back.
+            Some(original) if original.metadata()?.modified()? == metadata.modified()? => {}
+            Some(_) | None => return Ok(Outcome::Changed),
+        }
+        Ok(Outcome::Gone)
+    }
+
+    fn take_back_line(&self, item: &Item, declarations: &[Declaration]) -> io::Result<()> {
+        let Some((file, metadata)) = self.file_of(item)? else {
+            return Ok(());
+        };
+        let mut original = Vec::new();
+        if let Some(mut record) = self.original(item)? {
+            // The key was authorized before.
+            if let Item::SshKey(_) = item {
+                return Ok(());
+            }
+            record.read_to_end(&mut original)?;
+            original = [original.trim_ascii_end(), b"\n"].concat();
+        }
+        let is_declared = |value: &str| {
+            declarations.iter().any(|declaration| {
+                let declared = declaration.value.as_deref();
+                declared.is_none_or(|declared| declared == value.as_bytes())
+            })
+        };
+        let before = fs::read(&file)?;
+        let after: Vec<u8> = lines(&before)
+            .flat_map(|line| match item.value_in(line) {
+                Some(value) if is_declared(value) => original.as_slice(),
+                Some(_) | None => line,
+            })
+            .copied()
+            .collect();
+        if after != before {
+            replace(&file, after.as_slice(), &metadata)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the records of the dropped items.
+    pub(super) fn forget_originals(&self) -> anyhow::Result<()> {
+        self.dropped().try_for_each(|(item, _)| {
+            let record = self.record(item);
+            remove_file(&record).and_then(|()| remove_file(&record.with_extension(ABSENT)))
+        })
+    }
+
+    fn dropped(&self) -> impl Iterator<Item = (&Item, &Vec<Declaration>)> {
+        self.old
+            .iter()
+            .filter(|(item, _)| !self.new.contains_key(item) && !self.others.contains(item))
+    }
+
+    fn record(&self, item: &Item) -> PathBuf {
+        self.host.join(ORIGINALS).join(item.record_name())
+    }
+
+    fn original(&self, item: &Item) -> io::Result<Option<fs::File>> {
+        if_exists(fs::File::open(self.record(item)))
+    }
+
+    /// Returns `None` for the key of a user who does not exist.
+    fn path_of(&self, item: &Item) -> Option<String> {
+        Some(match item {
+            Item::File(path) => path.clone(),
+            Item::TimeSetting { file, .. } => (*file).to_owned(),
+            Item::SshKey(key) => self.key_files.get(&key.user)?.clone(),
+        })
+    }
+
+    /// Returns the regular file that has the item. Like yip, this follows symlinks. A file that
+    /// does not outlive the reboot is left alone, because the running system may still need it.
+    fn file_of(&self, item: &Item) -> io::Result<Option<(PathBuf, Metadata)>> {
+        let Some(path) = self.path_of(item) else {
+            return Ok(None);
+        };
+        let Some(file) = if_exists(self.host.join(&path).canonicalize())? else {
+            return Ok(None);
+        };
+        let metadata = file.metadata()?;
+        let is_kept = metadata.is_file() && is_persistent(self.host, &metadata);
+        Ok(is_kept.then_some((file, metadata)))
+    }
+}
+
+/// What has become of the content that a dropped step has written to a file.
+#[derive(PartialEq, Eq)]
+enum Outcome {
+    Gone,
+    /// The file has other content, and stays.
+    Changed,
+}
+
+fn lines(content: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    content.split_inclusive(|byte| *byte == b'\n')
+}
+
+fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    use io::ErrorKind::{NotADirectory, NotFound};
+    match result {
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Replaces a file atomically, with the owner, the mode and the time of `like`. The time decides
+/// whether Kairos overwrites the file with that of a newer image.
+fn replace(path: &Path, mut content: impl Read, like: &Metadata) -> io::Result<()> {
+    let unfinished = path.with_added_extension("node-config");
+    unless_missing(fs::remove_file(&unfinished))?;
+    let mut write = || {
+        // A user may own the directory, so the new file must not be a symlink of theirs.
+        let mut options = OpenOptions::new();
+        let mut file = options
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&unfinished)?;
+        io::copy(&mut content, &mut file)?;
+        fchown(&file, Some(like.uid()), Some(like.gid()))?;
+        file.set_permissions(like.permissions())?;
+        file.set_modified(like.modified()?)?;
+        file.sync_all()?;
+        fs::rename(&unfinished, path)
+    };
+    write().inspect_err(|_| drop(fs::remove_file(&unfinished)))
+}
