@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
+use api_types::nodeconfig::NodeConfigSpec;
 use api_types::{NodeOpSpec, NodeOpUpgradeSpec};
 use cel::common::ast::IdedExpr;
 use cel::parser::PrattParser;
@@ -53,6 +54,8 @@ pub(crate) fn apply_defaults(kind: Kind, object: &mut Value) {
     let spec = object["spec"].take();
     object["spec"] = if kind == Kind::NodeOp {
         json!(serde_json::from_value::<NodeOpSpec>(spec).unwrap())
+    } else if kind == Kind::NodeConfig {
+        json!(serde_json::from_value::<NodeConfigSpec>(spec).unwrap())
     } else {
         json!(serde_json::from_value::<NodeOpUpgradeSpec>(spec).unwrap())
     };

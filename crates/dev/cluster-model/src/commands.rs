@@ -182,6 +182,9 @@ impl World {
                 let request = rollback_request(&container["command"]);
                 self.run_rollback(purpose, &operation, &node, request)
             }
+            None if purpose == Purpose::Preflight && container["command"][1] == "node-config" => {
+                self.run_config_preflight(&operation, &node)
+            }
             None if purpose == Purpose::Preflight && self.has_earlier_change(&operation, &node) => {
                 Exit::new(0, "the node has the change")
             }

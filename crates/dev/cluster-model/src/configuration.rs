@@ -6,12 +6,17 @@ use node_agent::at_boot::watchdog::rules::{Gateway, Timeouts};
 use serde_json::Value;
 
 use crate::commands::flag;
+use crate::node_config;
 use crate::scenario::MAIN;
 use crate::setting::Setting;
-use crate::state::machine::{Guard, Marker, Subject, Watchdog};
+use crate::state::machine::{Guard, Marker, Power, Subject, Watchdog};
 use crate::state::pod::Exit;
 use crate::store::{Object, items, text};
+use crate::time::Seconds;
 use crate::world::World;
+
+/// Time from a boot until its late stages have ended. A verify Pod has started by then.
+const LATE_STAGES: Seconds = 15;
 
 /// The network namespace of a Pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,22 +44,57 @@ fn container(pod: &Object) -> Option<&Value> {
 impl World {
     /// Returns `true` if the machine's configuration has a change that has this defect.
     pub(crate) fn has_bad_change(&self, name: &str, defect: Setting) -> bool {
+        if !self.scenario.operation.is_guarded() {
+            return false;
+        }
         let configuration = &self.machines[name].configuration;
-        let changes = match defect {
-            Setting::CommandStopsKubelet | Setting::CommandStopsPodNetwork => {
-                &configuration.on_disk
-            }
-            _ => &configuration.booted,
+        let changes = if defect.acts_before_reboot() {
+            &configuration.on_disk
+        } else {
+            &configuration.booted
         };
-        self.scenario.setting == defect
-            && changes
-                .iter()
-                .any(|operation| self.history.operations[operation].request == MAIN)
+        let is_late = defect == Setting::LateStepStopsKubelet;
+        changes
+            .iter()
+            .filter(|change| !is_late || configuration.has_run_late.contains(*change))
+            .any(|change| self.defect_of(change) == Some(defect))
+    }
+
+    /// Returns the defect of the change that this NodeOp makes.
+    pub(crate) fn defect_of(&self, operation: &str) -> Option<Setting> {
+        let record = &self.history.operations[operation];
+        let setting = self.scenario.setting;
+        match record.cloud_config() {
+            Some(content) => node_config::defect(content),
+            None => (record.request == MAIN && setting.is_bad_change()).then_some(setting),
+        }
+    }
+
+    /// Returns `true` if the guarded command has changed a cloud config. A change that acts at once
+    /// is to another file.
+    pub(crate) fn has_changed_cloud_config(&self, name: &str) -> bool {
+        let configuration = &self.machines[name].configuration;
+        let saved = configuration.guard.as_ref().map(|guard| &guard.saved);
+        saved.is_some_and(|saved| *saved != configuration.on_disk)
+            && !self.scenario.setting.acts_before_reboot()
+    }
+
+    /// Returns `true` if a changed cloud config has yet to pass its two boots.
+    pub(crate) fn is_on_trial(&self, name: &str) -> bool {
+        let watchdog = self.machines[name].watchdog.as_ref();
+        watchdog.is_some_and(|watchdog| !watchdog.has_passed_trial)
+            && self.has_changed_cloud_config(name)
+    }
+
+    pub(crate) fn have_late_stages_ended(&self, name: &str) -> bool {
+        let machine = &self.machines[name];
+        machine.power == Power::On && self.now >= machine.booted_at + LATE_STAGES
     }
 
     pub(crate) fn has_kubelet(&self, name: &str) -> bool {
         !self.has_bad_change(name, Setting::ChangeStopsKubelet)
             && !self.has_bad_change(name, Setting::CommandStopsKubelet)
+            && !self.has_bad_change(name, Setting::LateStepStopsKubelet)
     }
 
     /// Returns `true` if no Pod with this network starts on the machine.
@@ -78,7 +118,9 @@ impl World {
         ) {
             ("check", None) => self.is_change_unresolved(name),
             ("arm", None) => self.machines[name].watchdog.is_some(),
-            ("confirm", Some(Marker::Armed)) => self.gateway(name) == Some(Gateway::Lost),
+            ("confirm", Some(Marker::Armed)) => {
+                self.gateway(name) == Some(Gateway::Lost) || self.is_on_trial(name)
+            }
             (_, marker) => marker == Some(Marker::Cancelled),
         }
     }

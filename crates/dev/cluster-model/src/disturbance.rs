@@ -13,6 +13,8 @@ pub(crate) const SHORT_OUTAGE: Seconds = 45;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Moment {
     Step(NodeStep),
+    /// The node's watchdog reboots it, to give its change a second boot.
+    SecondBoot,
     /// A step of the node in the NodeOp that rolls it back.
     Rollback(NodeStep),
     /// The node's command has failed. A scenario that uses this moment makes it fail.
@@ -134,7 +136,15 @@ pub(crate) enum Disturbance {
     LowerImage,
     /// One commit adds a pull secret to all upgrades.
     AddPullSecret,
-    /// The upgrade is retried through its annotation.
+    /// The NodeConfig gets another cloud config, which is good.
+    EditConfig,
+    /// The NodeConfig gets a cloud config that stops the kubelet in its second boot.
+    BreakConfig,
+    /// The NodeConfig gets the empty cloud config, which removes its file.
+    EmptyConfig,
+    /// Like `EditConfig`, and the edit is reverted while its first node runs the command.
+    EditAndRevertConfig,
+    /// The upgrade or NodeConfig is retried through its annotation.
     Retry,
     /// The machine's owner restarts it, and retries the upgrade once it is back.
     RestartAndRetry,
@@ -252,7 +262,7 @@ impl Disturbance {
             }
             // At an earlier step, a fallback is no different from a power cut.
             (Self::FallBack, Moment::Step(step)) => matches!(step, Rebooting | Verifying | Soaking),
-            (_, Moment::Step(_) | Moment::Failed) => true,
+            (_, Moment::Step(_) | Moment::SecondBoot | Moment::Failed) => true,
             // After the target's success, any other disturbance affects the next node or none.
             (_, Moment::Succeeded) => self.takes_node_down() || self == Self::AddPullSecret,
             (_, Moment::Finished) => self.is_user_action(),

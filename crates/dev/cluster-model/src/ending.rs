@@ -8,7 +8,6 @@ use serde_json::Value;
 use crate::machines::is_cordoned;
 use crate::run::{Controllers, run_until};
 use crate::scenario::{MAIN, Scenario};
-use crate::store::Kind;
 use crate::world::World;
 
 /// The state of a cluster when nothing happens any more. It is printed as its story.
@@ -16,7 +15,7 @@ use crate::world::World;
 pub struct Ending {
     /// The classes of all violated guarantees.
     pub violations: Vec<String>,
-    /// The status of the upgrade, or null if the upgrade is gone.
+    /// The status of the operation, or null if the operation is gone.
     pub status: Value,
     /// The machines, by name.
     pub machines: BTreeMap<String, MachineEnding>,
@@ -43,7 +42,7 @@ impl Ending {
     pub fn from_scenario(scenario: &Scenario, controllers: Controllers) -> Self {
         let world = run_until(World::new(scenario), controllers, &mut World::is_over);
         let world = world.lock();
-        let upgrade = world.store.get(Kind::NodeOpUpgrade, MAIN);
+        let operation = world.store.get(scenario.operation.kind(), MAIN);
         let machines = world.machines.iter().map(|(name, machine)| {
             let ending = MachineEnding {
                 version: machine.booted.version().to_owned(),
@@ -61,7 +60,7 @@ impl Ending {
                 .iter()
                 .map(|violation| violation.class.clone())
                 .collect(),
-            status: upgrade.map_or(Value::Null, |upgrade| upgrade["status"].clone()),
+            status: operation.map_or(Value::Null, |operation| operation["status"].clone()),
             machines: machines.collect(),
             story: world.story.clone(),
         }

@@ -16,6 +16,7 @@ mod drained;
 mod limits;
 mod losses;
 mod no_surprises;
+mod node_configs;
 mod one_image;
 mod progress;
 mod quorum;
@@ -29,9 +30,7 @@ mod workloads;
 use std::collections::BTreeMap;
 
 use api_types::NodeOpSpec;
-use api_types::names::{
-    ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_PENDING_VERIFICATION, LABEL_NODE, LABEL_NODEOPUPGRADE,
-};
+use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_PENDING_VERIFICATION, LABEL_NODE};
 use serde_json::Value;
 
 pub(crate) use self::requests::RESTORED;
@@ -41,7 +40,7 @@ use crate::machines::{claimant, is_cordoned, is_ready};
 use crate::server::WATCH_LAG;
 use crate::state::faults::Fault;
 use crate::state::history::{
-    Action, OperationRecord, Violation, entries, has_failed, is_terminal, track,
+    Action, OperationRecord, Violation, entries, generator, has_failed, is_terminal, track,
 };
 use crate::state::machine::Power;
 use crate::state::pod::Purpose;
@@ -119,7 +118,7 @@ impl World {
     ) {
         // A new request is recorded before its first results, and the end of a request after its
         // last results.
-        let is_operation = matches!(kind, Kind::NodeOp | Kind::NodeOpUpgrade);
+        let is_operation = Kind::OPERATIONS.contains(&kind);
         if is_operation && before.is_none() {
             self.request_written(before, after, actor);
         }
@@ -146,6 +145,11 @@ impl World {
                     .unwrap()
                     .exists = false;
                 self.history.last_progress = self.now;
+            }
+            (Kind::NodeConfig, Some(before), Some(after))
+                if before["status"] != after["status"] =>
+            {
+                self.check_completed_config(after, self.history.relayed_until);
             }
             (Kind::Job, None, Some(job)) => {
                 let node = job.label(LABEL_NODE).unwrap();
@@ -304,10 +308,7 @@ impl World {
             .or_insert_with(|| OperationRecord {
                 object: after.clone(),
                 spec: NodeOpSpec::default(),
-                request: after
-                    .label(LABEL_NODEOPUPGRADE)
-                    .unwrap_or(after.name())
-                    .to_owned(),
+                request: generator(after).unwrap_or(after.name()).to_owned(),
                 writes_recovery: upgrade_options(&after["spec"]["command"])
                     .is_some_and(|options| writes_recovery(&options)),
                 is_rollback: is_rollback(&after["spec"]["command"]),
@@ -374,6 +375,7 @@ impl World {
         }
         if action == Action::Claim {
             self.check_no_refused_replacement(operation, node);
+            self.check_content_is_requested(operation, node);
             self.note_claim(operation, node);
         }
         if action == Action::Command {
@@ -403,8 +405,7 @@ impl World {
             let explanation = format!("{node} has restored its configuration");
             self.violate("G1 command-after-restore", explanation);
         }
-        let changes = &mut self.machine(node).configuration.on_disk;
-        changes.insert(operation.to_owned());
+        self.write_change(operation, node);
         if self.history.operations[operation].reboots() {
             self.history.attempt(operation, node).verification = None;
         }

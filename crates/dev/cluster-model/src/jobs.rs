@@ -7,8 +7,9 @@ use crate::time::{seconds, timestamp};
 use crate::world::{Actor, Deletion, FOREGROUND, World};
 
 /// Each kind of owner, with a kind that it may own.
-const OWNERSHIP: [(Kind, &str, Kind); 4] = [
+const OWNERSHIP: [(Kind, &str, Kind); 5] = [
     (Kind::NodeOpUpgrade, "NodeOpUpgrade", Kind::NodeOp),
+    (Kind::NodeConfig, "NodeConfig", Kind::NodeOp),
     (Kind::NodeOp, "NodeOp", Kind::Job),
     (Kind::NodeOp, "NodeOp", Kind::Pod),
     (Kind::Job, "Job", Kind::Pod),

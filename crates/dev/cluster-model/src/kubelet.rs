@@ -282,6 +282,22 @@ impl World {
         }
     }
 
+    /// Kills the containers that wait for the watchdog, and reports that before the machine goes
+    /// down, as a kubelet may during an orderly shutdown.
+    pub(crate) fn kill_waiting_containers(&mut self, node: &str) {
+        for pod in self.store.list(Kind::Pod) {
+            let state = self.pods.get_mut(pod.name()).unwrap();
+            if state.node == node && state.run == Run::Initializing {
+                let exit = Exit {
+                    init_container: Some(WATCHDOG_CONTAINER),
+                    ..Exit::new(143, "")
+                };
+                state.run = Run::Ended { at: self.now, exit };
+                self.report_pod(&pod);
+            }
+        }
+    }
+
     /// Ends the containers of a machine that goes down. They restart if their policy says so.
     pub(crate) fn interrupt_pods(&mut self, node: &str) {
         let now = self.now;

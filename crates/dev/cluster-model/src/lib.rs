@@ -36,6 +36,7 @@ mod guarantees;
 mod jobs;
 mod kubelet;
 mod machines;
+mod node_config;
 mod profile;
 mod registry;
 mod run;
@@ -62,5 +63,8 @@ pub use scenario::Scenario;
 pub use search::{Finding, Judgment, SearchResult, in_parallel, search, shrink};
 pub use state::history::Violation;
 pub use state::processes::Controller;
-pub use table::{Coverage, configuration_table, interruption_table, random, rollback_table, table};
+pub use table::{
+    Coverage, configuration_table, interruption_table, node_config_table, random, rollback_table,
+    table,
+};
 pub use transition::Transition;

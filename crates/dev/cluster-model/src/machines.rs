@@ -224,7 +224,15 @@ impl World {
 
     pub(crate) fn power_off(&mut self, name: &str, power: Power) {
         if self.machines[name].power != Power::Dead {
-            self.machine(name).power = power;
+            let has_run_late = self.have_late_stages_ended(name);
+            let machine = self.machine(name);
+            if has_run_late {
+                let configuration = &mut machine.configuration;
+                configuration
+                    .has_run_late
+                    .extend(configuration.booted.clone());
+            }
+            machine.power = power;
             self.interrupt_pods(name);
             self.update_connectivity();
         }

@@ -19,6 +19,7 @@ use crate::setting::Setting;
 use crate::state::history::Violation;
 use crate::state::machine::Role;
 use crate::state::processes::Controller;
+use crate::store::Kind;
 use crate::time::{START, Seconds};
 use crate::transition::Transition;
 use crate::world::World;
@@ -55,10 +56,10 @@ pub(crate) struct Outcome {
 impl World {
     /// Returns the controllers that this scenario needs.
     fn controllers(&self) -> &'static [Controller] {
-        if self.scenario.operation.is_upgrade() {
-            &[Controller::NodeOp, Controller::Upgrade]
-        } else {
+        if self.scenario.operation.kind() == Kind::NodeOp {
             &[Controller::NodeOp]
+        } else {
+            &[Controller::NodeOp, Controller::Upgrade]
         }
     }
 
@@ -126,7 +127,7 @@ pub(crate) fn steps(
         .iter()
         .zip(script.reached.iter().skip(1))
         .filter_map(|(&(moment, at), &(_, end))| match moment {
-            Moment::Step(_) | Moment::Rollback(_) => Some((moment, end - at)),
+            Moment::Step(_) | Moment::SecondBoot | Moment::Rollback(_) => Some((moment, end - at)),
             _ => None,
         })
         .collect()

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use strum::VariantArray;
 
 use crate::disturbance::{Disturbance, Moment};
+use crate::node_config::cloud_config;
 use crate::setting::Setting;
 use crate::state::machine::Role;
 use crate::store::Kind;
@@ -26,6 +27,10 @@ const LAST_IMAGE: &str = "example.com/kairos:v4";
 pub(crate) const MAIN: &str = "main";
 /// Timeouts are short because controllers poll while they wait, which costs real time.
 pub(crate) const NODE_READY_TIMEOUT: Seconds = 240;
+/// The reboot timeout of a NodeOp.
+pub(crate) const REBOOT_TIMEOUT: Seconds = 200;
+/// The lowest `fallbackAfterSeconds` that the CRDs accept.
+pub(crate) const FALLBACK_AFTER: Seconds = 300;
 /// Longer than any wait for a workload that will be back.
 const WORKLOAD_TIMEOUT: Seconds = 150;
 
@@ -122,6 +127,9 @@ pub(crate) enum Operation {
     TrustedUpgrade,
     /// A NodeOp with `fallbackAfterSeconds`, whose Job repeats its command even in another boot.
     Configure,
+    /// A NodeConfig, whose first cloud config has the defect of the setting. The administrator
+    /// corrects a bad one once it has failed.
+    NodeConfig,
 }
 
 impl Operation {
@@ -139,13 +147,22 @@ impl Operation {
         )
     }
 
+    /// Returns `true` if a node undoes the command's change unless a Pod confirms it.
+    pub(crate) fn is_guarded(self) -> bool {
+        matches!(self, Self::Configure | Self::NodeConfig)
+    }
+
     pub(crate) fn reboots(self) -> bool {
-        matches!(self, Self::Reboot | Self::SkippingReboot | Self::Configure) || self.is_upgrade()
+        matches!(self, Self::Reboot | Self::SkippingReboot)
+            || self.is_guarded()
+            || self.is_upgrade()
     }
 
     pub(crate) fn kind(self) -> Kind {
         if self.is_upgrade() {
             Kind::NodeOpUpgrade
+        } else if self == Self::NodeConfig {
+            Kind::NodeConfig
         } else {
             Kind::NodeOp
         }
@@ -173,8 +190,12 @@ impl Operation {
                 "preflight": {"command": ["has-change"]}, "verify": {"command": ["true"]},
             }),
             Self::Configure => json!({
-                "drainOptions": drain, "rebootOnSuccess": true, "rebootTimeoutSeconds": 200,
-                "fallbackAfterSeconds": 300, "idempotent": true,
+                "drainOptions": drain, "rebootOnSuccess": true, "idempotent": true,
+                "rebootTimeoutSeconds": REBOOT_TIMEOUT, "fallbackAfterSeconds": FALLBACK_AFTER,
+            }),
+            Self::NodeConfig => json!({
+                "cloudConfig": cloud_config(Setting::Basic, 1), "drainOptions": drain,
+                "fallbackAfterSeconds": FALLBACK_AFTER,
             }),
             Self::Upgrade => json!({"image": NEW_IMAGE, "maxFailures": "34%"}),
             // A machine that fails later is back before the end of this soak.
@@ -209,7 +230,7 @@ impl Operation {
             spec["rebootTimeoutSeconds"] = json!(480);
             spec["activeDeadlineSeconds"] = json!(480);
             spec["fallbackAfterSeconds"] = json!(0);
-        } else {
+        } else if self != Self::NodeConfig {
             spec["command"] = json!(["true"]);
             spec["backoffLimit"] = json!(u8::from(self == Self::Configure));
             spec["nodeReadyTimeoutSeconds"] = json!(NODE_READY_TIMEOUT);
@@ -360,13 +381,16 @@ impl Scenario {
             D::ChangeImage
             | D::RevertImage
             | D::LowerImage
-            | D::Retry
             | D::AddPullSecret
             | D::Recreate
             | D::LaterUpgrade
-            | D::FallBack
-            | D::CrashNodeOpController
-            | D::StopUpgradeController => self.operation.is_upgrade(),
+            | D::FallBack => self.operation.is_upgrade(),
+            D::Retry | D::CrashNodeOpController | D::StopUpgradeController => {
+                self.operation.kind() != Kind::NodeOp
+            }
+            D::EditConfig | D::BreakConfig | D::EmptyConfig | D::EditAndRevertConfig => {
+                self.operation == Operation::NodeConfig
+            }
             D::RemoveFinalizer | D::Revive | D::RollBackByHand | D::AdmitPods | D::BreakApps => {
                 false
             }
@@ -531,7 +555,12 @@ fn parse_event(text: &str) -> Result<Event, String> {
         (Some(step), _) => Moment::Step(step),
         (None, Some(step)) => Moment::Rollback(step),
         (None, None) => variant(
-            &[Moment::Failed, Moment::Succeeded, Moment::Finished],
+            &[
+                Moment::SecondBoot,
+                Moment::Failed,
+                Moment::Succeeded,
+                Moment::Finished,
+            ],
             moment,
         )?,
     };

@@ -3,7 +3,6 @@
 
 use api_types::names::{
     ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_PENDING_VERIFICATION, ANNOTATION_RETRY_NODES, LABEL_NODE,
-    LABEL_NODEOPUPGRADE,
 };
 use api_types::nodeop::NodeStep;
 use api_types::rollback::{self, RollbackScope};
@@ -14,11 +13,12 @@ use crate::commands::rollback_request;
 use crate::disturbance::{Disturbance, Moment, SHORT_OUTAGE};
 use crate::guarantees::RESTORED;
 use crate::jobs::is_finished;
+use crate::node_config::{cloud_config, with_cloud_config};
 use crate::profile::Profile;
 use crate::scenario::{MAIN, OLD_IMAGE, Operation};
 use crate::setting::Setting;
 use crate::state::faults::Fault;
-use crate::state::history::is_terminal;
+use crate::state::history::{generator, is_terminal};
 use crate::state::machine::{Health, Power};
 use crate::state::pod::Purpose;
 use crate::state::processes::Controller;
@@ -34,6 +34,8 @@ const LATE_JOIN: Seconds = 200;
 const RETRY_AFTER_RESTART: Seconds = 70;
 /// Time after which the window of [`Disturbance::RenameInClosedWindow`] opens.
 const UNTIL_WINDOW: Seconds = 500;
+/// Time from an edit until the first node of an idle NodeConfig runs its command.
+const UNTIL_COMMAND: Seconds = 15;
 /// Time for which [`Disturbance::OffForHours`] keeps a machine off.
 const HOURS: Seconds = 2 * 3600;
 const FOREVER: Seconds = 1_000_000;
@@ -91,6 +93,9 @@ impl World {
         }
         if kind == Kind::NodeOp && self.script.finished_at.is_none() {
             self.note_step(operation);
+        }
+        if kind == Kind::NodeConfig {
+            self.plan_correction(operation);
         }
         if kind == self.scenario.operation.kind() && is_terminal(&operation["status"]) {
             self.script.reach(Moment::Finished, self.now);
@@ -179,11 +184,14 @@ impl World {
         if self.scenario.setting == Setting::TwoDatabases {
             manifest["spec"]["concurrency"] = json!(2);
         }
+        if operation == Operation::NodeConfig {
+            manifest["spec"]["cloudConfig"] = json!(cloud_config(self.scenario.setting, 1));
+        }
         self.create_operation(operation.kind(), manifest);
     }
 
     fn operations(&self) -> Vec<(Kind, Object)> {
-        [Kind::NodeOpUpgrade, Kind::NodeOp]
+        Kind::OPERATIONS
             .into_iter()
             .flat_map(|kind| {
                 self.store
@@ -240,8 +248,10 @@ impl World {
             .any(|job| job.label(LABEL_NODE) == target && !is_finished(job));
         let script = &mut self.script;
         script.delays += usize::from(disturbance.uses_up_time());
-        script.may_fail_a_node |=
+        script.has_harmful_disturbance |=
             disturbance.may_fail_a_node(moment) || interrupts_command || script.delays > 1;
+        script.may_fail_a_node |=
+            script.has_harmful_disturbance || disturbance == Disturbance::BreakConfig;
     }
 
     pub(crate) fn create_operation(&mut self, kind: Kind, mut manifest: Value) {
@@ -401,6 +411,15 @@ impl World {
                     self.edit(kind, upgrade.name(), &patch);
                 }
             }
+            D::EditConfig => self.edit_config(Setting::Basic),
+            D::BreakConfig => self.edit_config(Setting::LateStepStopsKubelet),
+            D::EmptyConfig => self.edit_spec(&with_cloud_config("")),
+            D::EditAndRevertConfig => {
+                self.apply(D::EditConfig);
+                let first = spec(with_cloud_config(&cloud_config(self.scenario.setting, 1)));
+                let at = self.now + UNTIL_COMMAND;
+                self.script.undo.push((at, kind, MAIN, first));
+            }
             D::Retry => self.edit(kind, MAIN, &annotation(ANNOTATION_RETRY_NODES, json!("1"))),
             D::RestartAndRetry => {
                 self.apply(D::PowerCut);
@@ -440,12 +459,8 @@ impl World {
                 }
             }
             D::Restore => self.back_up_and_delete(|object| Some(restored(object))),
-            D::Recreate => self.back_up_and_delete(|object| {
-                object
-                    .label(LABEL_NODEOPUPGRADE)
-                    .is_none()
-                    .then(|| from_git(object))
-            }),
+            D::Recreate => self
+                .back_up_and_delete(|object| generator(object).is_none().then(|| from_git(object))),
             D::LaterUpgrade => {
                 let mut manifest = operation.manifest("later");
                 manifest["spec"]["image"] = json!(operation.newer_image());
@@ -501,6 +516,10 @@ impl World {
                 }
             }
         }
+    }
+
+    fn edit_config(&mut self, setting: Setting) {
+        self.edit_spec(&with_cloud_config(&cloud_config(setting, self.now)));
     }
 
     fn rename(&mut self, windows: Value) {

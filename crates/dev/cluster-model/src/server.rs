@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::names::LABEL_NODECONFIG;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::channel::mpsc::{UnboundedReceiver, unbounded};
@@ -363,6 +364,10 @@ impl World {
         if call.kind == Kind::NodeOp {
             // An upgrade cannot set this timeout, and an hour of polling is slow to simulate.
             value["spec"]["nodeReadyTimeoutSeconds"] = json!(crate::scenario::NODE_READY_TIMEOUT);
+            // Nor can a NodeConfig set this one.
+            if value["metadata"]["labels"][LABEL_NODECONFIG].is_string() {
+                value["spec"]["rebootTimeoutSeconds"] = json!(crate::scenario::REBOOT_TIMEOUT);
+            }
         }
         let created = self.create(call.kind, value, call.actor());
         Reply::Json(201, created.json().to_owned())

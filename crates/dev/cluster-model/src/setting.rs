@@ -78,6 +78,10 @@ pub(crate) enum Setting {
     ChangeStartsNoPod,
     /// In a boot with the command's change, a control-plane node is Ready, but has no gateway.
     ChangeLosesGateway,
+    /// A late stage of the change writes a file with which the kubelet does not start next time.
+    LateStepStopsKubelet,
+    /// A step of the change fails in each boot, and the node works all the same.
+    StepFails,
 }
 
 impl Setting {
@@ -148,6 +152,15 @@ impl Setting {
                 | Self::ChangeStopsKubelet
                 | Self::ChangeStartsNoPod
                 | Self::ChangeLosesGateway
+                | Self::LateStepStopsKubelet
+                | Self::StepFails
+        )
+    }
+
+    pub(crate) fn acts_before_reboot(self) -> bool {
+        matches!(
+            self,
+            Self::CommandStopsKubelet | Self::CommandStopsPodNetwork
         )
     }
 

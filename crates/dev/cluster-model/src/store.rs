@@ -16,6 +16,7 @@ pub(crate) enum Kind {
     Job,
     NodeOp,
     NodeOpUpgrade,
+    NodeConfig,
     Lease,
     PodDisruptionBudget,
     Deployment,
@@ -37,6 +38,9 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
+    /// The kinds that users write, with owners before what they own.
+    pub(crate) const OPERATIONS: [Self; 3] = [Self::NodeOpUpgrade, Self::NodeConfig, Self::NodeOp];
+
     pub(crate) fn from_plural(plural: &str) -> Self {
         match plural {
             "nodes" => Self::Node,
@@ -44,6 +48,7 @@ impl Kind {
             "jobs" => Self::Job,
             "nodeops" => Self::NodeOp,
             "nodeopupgrades" => Self::NodeOpUpgrade,
+            "nodeconfigs" => Self::NodeConfig,
             "leases" => Self::Lease,
             "poddisruptionbudgets" => Self::PodDisruptionBudget,
             "deployments" => Self::Deployment,

@@ -112,15 +112,69 @@ pub fn configuration_table(controllers: Controllers, coverage: Coverage) -> Vec<
         (Shape::Servers, ControlPlane, Setting::ChangeStopsKubelet),
         (Shape::Servers, ControlPlane, Setting::ChangeLosesGateway),
         (Shape::Single, ControlPlane, Setting::ChangeStartsNoPod),
+        (Shape::Servers, ControlPlane, Setting::LateStepStopsKubelet),
+        (Shape::Pair, Worker, Setting::StepFails),
     ] {
         let base = Scenario::new(Operation::Configure, shape, role, setting);
         let mut moments = steps(&base, controllers, World::is_over);
-        moments.retain(|(moment, _)| matches!(moment, Moment::Step(step) if step.has_drained()));
+        moments.retain(|(moment, _)| {
+            *moment == Moment::SecondBoot
+                || matches!(moment, Moment::Step(step) if step.has_drained())
+        });
         for event in events(&base, &moments, coverage) {
             if matches!(event.disturbance, D::Delete | D::Rename) {
                 scenarios.push(base.with(&[event]));
             } else if coverage == Coverage::Full || routine.contains(&event.disturbance) {
                 let key = format!("{:?}", (event.moment, event.disturbance));
+                cells.entry(key).or_default().push(base.with(&[event]));
+            }
+        }
+        scenarios.push(base);
+    }
+    scenarios.extend(choose(cells, coverage));
+    scenarios
+}
+
+/// Returns the table for a NodeConfig: what users and the cluster do to it at each step, and after
+/// its end. With [`Coverage::Rotating`], the cloud configs and the shapes take turns, and only an
+/// edit, a deletion, a crash and a new node meet every step.
+pub fn node_config_table(controllers: Controllers, coverage: Coverage) -> Vec<Scenario> {
+    use Disturbance as D;
+    use Role::{ControlPlane, Worker};
+    let routine = [D::EditConfig, D::Delete, D::CrashAfterWrite, D::NodeJoins];
+    let others = [
+        D::BreakConfig,
+        D::EmptyConfig,
+        D::EditAndRevertConfig,
+        D::Retry,
+        D::Pause,
+        D::PowerCut,
+        D::Crash,
+        D::StopUpgradeController,
+        D::SecondOperation,
+        D::StaleWork,
+    ];
+    let mut scenarios = Vec::new();
+    let mut cells = BTreeMap::<String, Vec<Scenario>>::new();
+    for (shape, role, setting) in [
+        (Shape::Pair, Worker, Setting::Basic),
+        (Shape::Six, ControlPlane, Setting::Basic),
+        (Shape::Servers, ControlPlane, Setting::LateStepStopsKubelet),
+        (Shape::Four, Worker, Setting::StepFails),
+    ] {
+        let base = Scenario::new(Operation::NodeConfig, shape, role, setting);
+        let mut moments = steps(&base, controllers, World::is_over);
+        moments.push((Moment::Finished, Seconds::MAX));
+        for (moment, lasts) in moments {
+            let delay = if lasts > MID_STEP { MID_STEP } else { 0 };
+            for disturbance in routine.into_iter().chain(others) {
+                let meets_every_step = routine.contains(&disturbance) || coverage == Coverage::Full;
+                let key = format!("{:?}", (meets_every_step.then_some(moment), disturbance));
+                let event = Event {
+                    moment,
+                    delay,
+                    disturbance,
+                };
                 cells.entry(key).or_default().push(base.with(&[event]));
             }
         }

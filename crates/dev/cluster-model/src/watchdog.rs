@@ -6,9 +6,10 @@ use std::ops::ControlFlow;
 use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_PENDING_VERIFICATION};
 use node_agent::at_boot::watchdog::rules::{
     self, Action, FallbackOwner, Gateway, Loader, NodeState, Observation, POLL_SECONDS, Reason,
-    restores_at_boot,
+    Trial, restores_at_boot,
 };
 
+use crate::disturbance::Moment;
 use crate::machines::is_ready;
 use crate::scenario::Operation;
 use crate::setting::Setting;
@@ -71,6 +72,7 @@ impl World {
             return;
         };
         watchdog.process = None;
+        watchdog.verdict = None;
         match (watchdog.subject, watchdog.fallback_owner.take()) {
             (Subject::Image, Some(FallbackOwner::Watchdog)) if !machine.stays_passive => {
                 machine.select_passive();
@@ -105,6 +107,7 @@ impl World {
             Operation::TrustedUpgrade => Loader::SystemdBoot,
             _ => Loader::Grub,
         };
+        let is_on_trial = self.is_on_trial(name);
         let machine = self.machines.get_mut(name).unwrap();
         let watchdog = machine.watchdog.as_mut().unwrap();
         if watchdog.process.is_none() {
@@ -118,6 +121,9 @@ impl World {
                 Subject::Configuration if machine.boot == watchdog.armed_in => {
                     rules::Subject::ConfigurationBeforeReboot
                 }
+                Subject::Configuration if is_on_trial => rules::Subject::CloudConfig {
+                    is_second_boot: watchdog.is_second_boot,
+                },
                 Subject::Configuration => rules::Subject::Configuration,
             };
             let process = rules::Watchdog::new(subject, watchdog.timeouts, now - machine.booted_at);
@@ -178,7 +184,11 @@ impl World {
             gateway: self.gateway(name),
             obsolete,
             fallback_owner: watchdog.fallback_owner,
-            trial: rules::Trial::Passed,
+            trial: match watchdog.verdict {
+                Some(verdict) => verdict,
+                None if self.have_late_stages_ended(name) => Trial::Ended,
+                None => Trial::Running,
+            },
             is_cancelled: self.is_change_cancelled(name),
             // Nobody upgrades a machine of the model by hand.
             is_upgrading: false,
@@ -205,7 +215,14 @@ impl World {
         let watchdog = self.watchdog(name);
         match action {
             Action::Record(verification) => watchdog.verification = Some(verification),
-            Action::Announce { .. } | Action::Judge | Action::BootAgain => {}
+            Action::Announce { .. } => {}
+            Action::Judge => self.judge(name),
+            Action::BootAgain => {
+                watchdog.boots.remove(&boot);
+                watchdog.is_second_boot = true;
+                self.boot_again(name);
+                return ControlFlow::Break(());
+            }
             Action::SetPrecaution => {
                 watchdog
                     .fallback_owner
@@ -241,6 +258,30 @@ impl World {
             Action::Exit => return ControlFlow::Break(()),
         }
         ControlFlow::Continue(())
+    }
+
+    /// Only the second boot shows a step that fails.
+    fn judge(&mut self, name: &str) {
+        let has_failing_step = self.has_bad_change(name, Setting::StepFails);
+        let watchdog = self.watchdog(name);
+        let is_rejected = has_failing_step && watchdog.is_second_boot;
+        watchdog.verdict = Some(if is_rejected {
+            Trial::Failed
+        } else {
+            Trial::Passed
+        });
+        watchdog.has_passed_trial = watchdog.is_second_boot && !is_rejected;
+        self.wake();
+    }
+
+    fn boot_again(&mut self, name: &str) {
+        self.check_second_boot(name);
+        self.history.last_progress = self.now;
+        if name == self.scenario.target() {
+            self.script.reach(Moment::SecondBoot, self.now);
+        }
+        self.kill_waiting_containers(name);
+        self.reboot(name);
     }
 
     fn undo(&mut self, name: &str, subject: Subject) {

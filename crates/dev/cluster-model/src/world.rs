@@ -256,7 +256,9 @@ impl World {
     ) {
         self.wake();
         self.check_write(kind, before, after, actor);
-        if let (Kind::NodeOp | Kind::NodeOpUpgrade, Some(operation)) = (kind, after) {
+        if Kind::OPERATIONS.contains(&kind)
+            && let Some(operation) = after
+        {
             self.note_progress(kind, operation);
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::machines::claimant;
 use crate::state::history::is_terminal;
+use crate::state::machine::Marker;
 use crate::store::{Object, text};
 use crate::world::World;
 
@@ -23,13 +24,55 @@ impl World {
         if work.reboots > 1 {
             self.violate("G1 second-reboot", format!("{node} is rebooted again"));
         }
-        let changes = &self.machines[node].configuration;
         let boots_earlier_change = work.jobs == 0
             && self.has_earlier_change(operation, node)
-            && changes.booted != changes.on_disk;
+            && self.has_command_in_this_boot(operation, node);
         if !work.command_succeeded && !boots_earlier_change {
             self.violate("G1 reboot-without-success", "its command has not succeeded");
         }
+        self.check_still_claimed(operation, node);
+        self.check_only_member_down(node);
+        self.check_needed(operation, node, "rebooted");
+        self.check_kept_pods_are_named(operation, node);
+        if self.scenario.is_generated() {
+            self.check_apps_at_reboot(node);
+        }
+        self.note_restarts(operation, node);
+    }
+
+    /// Returns `true` if a NodeOp of the same name has run its command in the machine's boot.
+    fn has_command_in_this_boot(&self, operation: &str, node: &str) -> bool {
+        let operations = &self.history.operations;
+        operations
+            .values()
+            .filter(|record| record.request == operations[operation].request)
+            .filter_map(|record| record.work.get(node))
+            .any(|work| work.command_started && work.boot == self.machines[node].boot)
+    }
+
+    /// Checks the moment at which a watchdog gives a change its second boot. G1 allows that once,
+    /// for a cloud config with which the machine has booted, and only while it is claimed.
+    pub(crate) fn check_second_boot(&mut self, node: &str) {
+        self.log(format!("{node} reboots for the second boot"));
+        let configuration = &self.machines[node].configuration;
+        let guard = configuration.guard.as_ref().unwrap();
+        let operation = guard.owner.rsplit_once('@').unwrap().1.to_owned();
+        let is_needed = guard.marker == Marker::Armed
+            && configuration.booted.contains(&operation)
+            && self.has_changed_cloud_config(node);
+        let work = self.history.work(&operation, node);
+        work.second_boots += 1;
+        if work.second_boots > 1 || !is_needed {
+            self.violate(
+                "G1 second-reboot",
+                format!("{node} reboots itself without need"),
+            );
+        }
+        self.check_still_claimed(&operation, node);
+        self.check_only_member_down(node);
+    }
+
+    fn check_still_claimed(&mut self, operation: &str, node: &str) {
         let is_claimed = self
             .node(node)
             .is_some_and(|node| claimant(&node) == Some(operation));
@@ -39,13 +82,6 @@ impl World {
                 format!("{node} had been released"),
             );
         }
-        self.check_only_member_down(node);
-        self.check_needed(operation, node, "rebooted");
-        self.check_kept_pods_are_named(operation, node);
-        if self.scenario.is_generated() {
-            self.check_apps_at_reboot(node);
-        }
-        self.note_restarts(operation, node);
     }
 
     pub(crate) fn check_eviction(&mut self, pod: &Object) {

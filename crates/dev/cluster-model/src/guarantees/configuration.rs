@@ -2,7 +2,6 @@
 //! undone, a bad change undoes itself, and nothing else does. No check reads a message.
 
 use crate::machines::claimant;
-use crate::scenario::MAIN;
 use crate::state::faults::Fault;
 use crate::state::machine::{Marker, Power, Role};
 use crate::time::Seconds;
@@ -13,6 +12,12 @@ use crate::world::World;
 const MAX_REPORT_DELAY: Seconds = 120;
 
 impl World {
+    /// Returns `true` if the user has deleted the NodeOp, or an edit of its NodeConfig has.
+    fn is_deleted(&self, operation: &str) -> bool {
+        self.history.request(operation).deleted_at.is_some()
+            || self.history.operations[operation].object.is_terminating()
+    }
+
     /// Checks the moment at which a machine restores its configuration.
     pub(crate) fn check_restore(&mut self, name: &str) {
         let configuration = &self.machines[name].configuration;
@@ -21,8 +26,7 @@ impl World {
         let booted = configuration.booted.clone();
         for operation in undone {
             self.history.work(&operation, name).is_undone = true;
-            let is_cancelled = self.history.request(&operation).deleted_at.is_some()
-                && !booted.contains(&operation);
+            let is_cancelled = self.is_deleted(&operation) && !booted.contains(&operation);
             if !is_cancelled && !self.script.may_fail_a_node {
                 self.violate("G12 needless-restore", format!("{name} has a good change"));
             }
@@ -84,8 +88,7 @@ impl World {
             return;
         };
         // After a confirmation, a NodeOp that still exists also waits for the node's workloads.
-        let awaits_only_report = guard.marker != Marker::Confirmed
-            || self.history.request(operation).deleted_at.is_some();
+        let awaits_only_report = guard.marker != Marker::Confirmed || self.is_deleted(operation);
         let since = ended_at
             .max(machine.booted_at)
             .max(self.script.last_disturbance)
@@ -105,7 +108,10 @@ impl World {
         let configuration = &self.machines[node].configuration;
         let has_change = [&configuration.on_disk, &configuration.booted]
             .iter()
-            .all(|changes| changes.contains(operation));
+            .all(|changes| match record.cloud_config() {
+                Some(content) => self.file_among(changes, &record.request) == content,
+                None => changes.contains(operation),
+            });
         if record.spec.fallback_after_seconds.is_some() && !has_change {
             let explanation = format!("{node} does not have the change");
             self.violate("G12 completed-without-change", explanation);
@@ -114,13 +120,16 @@ impl World {
 
     /// Checks at the end that no running machine has the bad change, now or in its next boot.
     pub(super) fn check_bad_changes_are_undone(&mut self) {
-        let setting = self.scenario.setting;
-        let is_bad = |operation: &String| self.history.operations[operation].request == MAIN;
         let lost = self.machines.iter().find(|(name, machine)| {
-            setting.is_bad_change()
-                && machine.power == Power::On
-                && (self.has_bad_change(name, setting)
-                    || machine.configuration.on_disk.iter().any(is_bad))
+            let mut on_disk = machine.configuration.on_disk.iter();
+            let mut defects = machine
+                .configuration
+                .booted
+                .iter()
+                .filter_map(|change| self.defect_of(change));
+            machine.power == Power::On
+                && (on_disk.any(|change| self.defect_of(change).is_some())
+                    || defects.any(|defect| self.has_bad_change(name, defect)))
         });
         if let Some((name, _)) = lost {
             let explanation = format!("{name} is out of reach, or will be after its next boot");

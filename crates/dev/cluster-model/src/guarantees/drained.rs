@@ -73,7 +73,7 @@ impl World {
             .nodes
             .get(node)
             .map_or(0, |attempt| attempt.specs_since);
-        let is_requested = record.is_upgrade()
+        let is_requested = request.is_relayed()
             && record.reboots()
             && request
                 .specs_since(since)
@@ -88,7 +88,7 @@ impl World {
             .drain_options
             .clone()
             .filter(|options| options.enabled && record.drain_enabled_at != Some(self.now))?;
-        if !record.is_upgrade() && !record.is_rollback {
+        if !request.is_relayed() && !record.is_rollback {
             options.delete_empty_dir_data.get_or_insert(false);
         }
         Some(options)

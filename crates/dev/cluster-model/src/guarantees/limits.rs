@@ -161,6 +161,24 @@ impl World {
             return;
         }
         let role = self.machines[node].role;
+        let is_worker = |name: &String| self.machines[name].role == Role::Worker;
+        let has_passed_worker = entries(&record.object).any(|(name, entry)| {
+            is_worker(name) && entry["phase"] == "Completed" && entry["reason"] != "Skipped"
+        });
+        let mut waiting = record
+            .selected
+            .iter()
+            .filter(|name| !is_terminal(record.entry(name)));
+        if self.scenario.operation.is_guarded()
+            && !has_passed_worker
+            && let Some(first) = waiting.find(|name| is_worker(name))
+        {
+            if first != node {
+                let explanation = format!("{node} starts before a worker has passed");
+                self.violate("G5 before-first-worker", explanation);
+            }
+            return;
+        }
         for earlier in record.selected.iter().take_while(|other| *other != node) {
             let entry = record.entry(earlier);
             if is_terminal(entry) {

@@ -7,7 +7,8 @@ impl World {
     pub(crate) fn check_one_image(&mut self, operation: &str, node: &str, image_id: &str) {
         let record = self.history.operations.get_mut(operation).unwrap();
         // G8 exempts plain commands, and the image of the node agent.
-        if !record.disrupts && record.spec.preflight.is_none() || record.is_rollback {
+        let runs_agent = record.is_rollback || record.cloud_config().is_some();
+        if !record.disrupts && record.spec.preflight.is_none() || runs_agent {
             return;
         }
         let first = record.image_id.get_or_insert_with(|| image_id.to_owned());

@@ -1,6 +1,6 @@
 //! G6: every operation and every deletion ends, waits are explained, and results are true.
 
-use crate::scenario::{MAIN, Operation};
+use crate::scenario::{FALLBACK_AFTER, MAIN, REBOOT_TIMEOUT};
 use crate::state::faults::Fault;
 use crate::state::history::{Cordon, entries, has_failed, is_terminal};
 use crate::state::machine::Power;
@@ -60,8 +60,9 @@ impl World {
             return false;
         }
         self.check_waits_are_explained();
-        let unsettled = [Kind::NodeOp, Kind::NodeOpUpgrade]
+        let unsettled = Kind::OPERATIONS
             .into_iter()
+            .rev()
             .flat_map(|kind| self.store.list(kind))
             .find(|operation| !is_settled(operation));
         let last_change = self.history.last_progress.max(self.script.last_disturbance);
@@ -70,8 +71,7 @@ impl World {
             self.history.last_busy = self.now;
             // An outage does not count toward a deadline.
             let since = last_change.max(self.api_up_since.unwrap_or_default());
-            let is_stuck =
-                self.now > since + MAX_STALL + self.wait_for_rejected_pod() || !is_in_time;
+            let is_stuck = self.now > since + MAX_STALL + self.wait_for_restore() || !is_in_time;
             if is_stuck {
                 self.check_stuck(&operation);
             }
@@ -90,7 +90,7 @@ impl World {
                 || (machine.runs_passive && self.has_pending_verification(name))
         });
         let operation = self.scenario.operation;
-        let has_watchdog = operation.arms_watchdog() || operation == Operation::Configure;
+        let has_watchdog = operation.arms_watchdog() || operation.is_guarded();
         if may_fall_back && has_watchdog && is_in_time {
             self.history.last_busy = self.now;
         }
@@ -107,21 +107,23 @@ impl World {
         self.check_late_fallbacks_are_shown();
         self.check_returns_are_shown();
         self.check_bad_changes_are_undone();
+        self.check_configs_have_converged();
         self.check_waits_were_needed();
         self.check_new_node_was_reached();
         true
     }
 
-    /// Returns how much longer a step may last after its own timeout, because a quota rejects the
-    /// Pod that would undo a guarded change. docs/guarantees.md states this time.
-    fn wait_for_rejected_pod(&self) -> Seconds {
-        let operation = self.scenario.operation;
-        if operation != Operation::Configure || !self.has_fault(Fault::QuotaExceeded) {
-            return 0;
+    /// Returns how much longer than [`MAX_STALL`] a step with a guarded change may last. It waits
+    /// for two boots, and that wait follows its own timeout if a quota rejects the Pod that would
+    /// undo the change. docs/guarantees.md states this time.
+    fn wait_for_restore(&self) -> Seconds {
+        if !self.scenario.operation.is_guarded() {
+            0
+        } else if self.has_fault(Fault::QuotaExceeded) {
+            REBOOT_TIMEOUT + 4 * FALLBACK_AFTER
+        } else {
+            2 * FALLBACK_AFTER
         }
-        let spec = &operation.manifest(MAIN)["spec"];
-        let seconds = |field: &str| spec[field].as_u64().unwrap();
-        seconds("rebootTimeoutSeconds") + 2 * seconds("fallbackAfterSeconds")
     }
 
     fn check_stuck(&mut self, operation: &Object) {

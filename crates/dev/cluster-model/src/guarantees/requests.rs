@@ -1,13 +1,13 @@
 //! Records what the user writes, and what happens to each node as a result. G9 to G11 and the
 //! limits of an upgrade are checked against this record.
 
-use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
+use api_types::names::ANNOTATION_RETRY_NODES;
 use serde_json::Value;
 
 use super::REACTION_TIME;
 use crate::profile::Profile;
 use crate::state::faults::Fault;
-use crate::state::history::{entries, has_failed, is_terminal};
+use crate::state::history::{entries, generator, has_failed, is_terminal};
 use crate::state::processes::Controller;
 use crate::state::request::{End, NodeResult, Request, Verification};
 use crate::store::{Kind, Object};
@@ -52,14 +52,14 @@ impl World {
 
     /// Returns the time before which every edit of this request must have taken effect.
     pub(super) fn in_effect_until(&self, request: &Request) -> Seconds {
-        if request.is_upgrade() {
+        if request.is_relayed() {
             self.history.relayed_until.min(self.known_until())
         } else {
             self.known_until()
         }
     }
 
-    /// Records a write to a NodeOp or NodeOpUpgrade. Ignores the NodeOps that an upgrade generates.
+    /// Records a write to an operation. Ignores the NodeOps that another operation generates.
     pub(super) fn request_written(
         &mut self,
         before: Option<&Object>,
@@ -67,7 +67,7 @@ impl World {
         actor: Actor<'_>,
     ) {
         let object = after.or(before).unwrap();
-        if object.label(LABEL_NODEOPUPGRADE).is_some() {
+        if generator(object).is_some() {
             return;
         }
         let now = self.now;
@@ -79,14 +79,16 @@ impl World {
                 let retry = after.annotation(ANNOTATION_RETRY_NODES);
                 let is_retry =
                     retry.is_some() && retry != before.annotation(ANNOTATION_RETRY_NODES);
-                let has_new_image = before["spec"]["image"] != after["spec"]["image"];
-                if is_retry || has_new_image {
+                let has_new_target = ["image", "cloudConfig"]
+                    .iter()
+                    .any(|field| before["spec"][field] != after["spec"][field]);
+                if is_retry || has_new_target {
                     request.renewed_at = now;
                 }
                 if is_retry || before["spec"] != after["spec"] {
                     request.edited_at = now;
                 }
-                request.has_finished &= !has_new_image;
+                request.has_finished &= !has_new_target;
                 request.versions.push((now, after.clone()));
             }
             (Some(before), Some(after)) => {

@@ -156,7 +156,12 @@ impl World {
 
     /// Returns `true` if the preflight of this NodeOp skips the machine, which has its change.
     pub(crate) fn has_earlier_change(&self, operation: &str, name: &str) -> bool {
-        let preflight = self.history.operations[operation].spec.preflight.as_ref();
+        let record = &self.history.operations[operation];
+        if let Some(content) = record.cloud_config() {
+            let on_disk = &self.machines[name].configuration.on_disk;
+            return self.file_among(on_disk, &record.request) == content;
+        }
+        let preflight = record.spec.preflight.as_ref();
         preflight.is_some_and(|check| check.command == ["has-change"])
             && self.earlier_changes(operation, name).next().is_some()
     }

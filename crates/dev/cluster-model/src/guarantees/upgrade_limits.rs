@@ -1,4 +1,5 @@
-//! G5 for a NodeOpUpgrade: its limits hold as the user wrote them, across all of its NodeOps.
+//! G5 for a NodeOpUpgrade or NodeConfig: its limits hold as the user wrote them, across all of its
+//! NodeOps.
 
 use serde_json::Value;
 
@@ -28,7 +29,7 @@ impl World {
         let has_stopped = request
             .specs_since(self.in_effect_until(request))
             .all(|spec| self.exceeds_failure_limit(request, spec));
-        if request.is_upgrade() && has_stopped {
+        if request.is_relayed() && has_stopped {
             let failed = request.failed_nodes().cloned().collect::<Vec<_>>();
             let explanation =
                 format!("{node} starts, and nobody has accepted that {failed:?} failed");
@@ -38,7 +39,7 @@ impl World {
 
     pub(super) fn check_upgrade_limits(&mut self, action: Action, operation: &str, node: &str) {
         let request = self.history.request(operation).clone();
-        if !request.is_upgrade() {
+        if !request.is_relayed() {
             return;
         }
         // A pause holds while the upgrade-controller is down. Other edits need that controller.

@@ -19,6 +19,8 @@ pub(crate) struct Script {
     pub(crate) backup: Vec<(Kind, Value)>,
     /// Whether something has happened for which a node may fail.
     pub(crate) may_fail_a_node: bool,
+    /// Whether that was a disturbance, rather than a defect in what the user has written.
+    pub(crate) has_harmful_disturbance: bool,
     /// The number of disturbances and settings so far that use up part of a timeout.
     pub(crate) delays: usize,
     pub(crate) has_main: bool,
@@ -36,6 +38,7 @@ impl Script {
             undo: Vec::new(),
             backup: Vec::new(),
             may_fail_a_node: scenario.may_fail_a_node() || scenario.starts_with_failure(),
+            has_harmful_disturbance: false,
             delays: scenario.setting.is_slow().into(),
             has_main: false,
             last_disturbance: 0,

@@ -4,15 +4,15 @@
 //! history has two levels:
 //!
 //! - An [`OperationRecord`] describes one NodeOp, and has a [`Work`] for each node.
-//! - A [`Request`] describes the NodeOp or NodeOpUpgrade that the user has written, and has an
-//!   [`Attempt`] for each node. It spans all NodeOps of an upgrade.
+//! - A [`Request`] describes the object that the user has written, and has an [`Attempt`] for each
+//!   node. It spans all NodeOps of an upgrade or a NodeConfig.
 //!
 //! A [`NodeRecord`] has the facts about a node that belong to no single operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::NodeOpSpec;
-use api_types::names::LABEL_NODEOPUPGRADE;
+use api_types::names::{ENV_CLOUD_CONFIG, LABEL_NODECONFIG, LABEL_NODEOPUPGRADE};
 use serde_json::Value;
 
 use crate::state::machine::System;
@@ -65,6 +65,8 @@ pub(crate) struct Work {
     pub(crate) boot: u32,
     pub(crate) reboot_permitted_at: Option<Seconds>,
     pub(crate) reboots: u32,
+    /// The reboots by which the watchdog has given the change another boot.
+    pub(crate) second_boots: u32,
     /// Pods that stay for the reboot because they fit nowhere else.
     pub(crate) kept_pods: Vec<String>,
     /// Since when the status shows the same step without a message.
@@ -77,7 +79,7 @@ pub(crate) struct Work {
 pub(crate) struct OperationRecord {
     pub(crate) object: Object,
     pub(crate) spec: NodeOpSpec,
-    /// The name of the object that the user has written: the NodeOp itself, or its upgrade.
+    /// The name of the object that the user has written: the NodeOp itself, or its owner.
     pub(crate) request: String,
     /// Whether the NodeOp's command writes the recovery system.
     pub(crate) writes_recovery: bool,
@@ -111,12 +113,24 @@ impl OperationRecord {
         self.object.label(LABEL_NODEOPUPGRADE).is_some()
     }
 
+    /// Returns the file that the NodeOp writes, if it belongs to a NodeConfig. "" removes the file.
+    pub(crate) fn cloud_config(&self) -> Option<&str> {
+        self.object.label(LABEL_NODECONFIG)?;
+        let mut variables = self.spec.inputs.env.iter();
+        let content = variables.find(|variable| variable.name == ENV_CLOUD_CONFIG);
+        Some(
+            content
+                .and_then(|variable| variable.value.as_deref())
+                .unwrap_or_default(),
+        )
+    }
+
     /// Returns `true` if the user expects the NodeOp to reboot its nodes.
     pub(crate) fn reboots(&self) -> bool {
         if self.is_upgrade() {
             !self.writes_recovery
         } else {
-            self.spec.reboot_on_success
+            self.spec.reboot_on_success || self.cloud_config().is_some()
         }
     }
 }
@@ -283,6 +297,13 @@ impl History {
 /// Sets `since` to the time at which a condition became true, or to `None` while it is false.
 pub(crate) fn track(since: &mut Option<Seconds>, holds: bool, now: Seconds) {
     *since = holds.then(|| since.unwrap_or(now));
+}
+
+/// Returns the name of the upgrade or NodeConfig that has generated this NodeOp.
+pub(crate) fn generator(object: &Object) -> Option<&str> {
+    object
+        .label(LABEL_NODEOPUPGRADE)
+        .or(object.label(LABEL_NODECONFIG))
 }
 
 pub(crate) fn is_terminal(status: &Value) -> bool {

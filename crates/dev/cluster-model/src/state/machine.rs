@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node_agent::at_boot::watchdog::rules::{self, FallbackOwner, Timeouts, Verification};
+use node_agent::at_boot::watchdog::rules::{self, FallbackOwner, Timeouts, Trial, Verification};
 
 use crate::time::Seconds;
 
@@ -71,6 +71,8 @@ pub(crate) struct Configuration {
     pub(crate) on_disk: BTreeSet<String>,
     /// The changes with which the current boot has started.
     pub(crate) booted: BTreeSet<String>,
+    /// The changes whose late stages have run in an earlier boot.
+    pub(crate) has_run_late: BTreeSet<String>,
     pub(crate) guard: Option<Guard>,
 }
 
@@ -116,6 +118,12 @@ pub(crate) struct Watchdog {
     pub(crate) verification: Option<Verification>,
     /// Who has set the boot variables that select the previous image, in the current boot.
     pub(crate) fallback_owner: Option<FallbackOwner>,
+    /// Whether it has started the second boot of a cloud config.
+    pub(crate) is_second_boot: bool,
+    /// Its verdict on a cloud config in the current boot.
+    pub(crate) verdict: Option<Trial>,
+    /// Whether the cloud config has passed its second boot, so that a Pod may confirm it.
+    pub(crate) has_passed_trial: bool,
     /// The process that runs in the current boot, and the time of its next poll.
     pub(crate) process: Option<(rules::Watchdog, Seconds)>,
 }
@@ -132,6 +140,9 @@ impl Watchdog {
             },
             verification: None,
             fallback_owner: None,
+            is_second_boot: false,
+            verdict: None,
+            has_passed_trial: false,
             process: None,
         }
     }

@@ -8,8 +8,8 @@ use serde_json::Value;
 use crate::store::{Object, text};
 use crate::time::Seconds;
 
-/// A NodeOp or NodeOpUpgrade that the user has written. It outlasts the NodeOps of an upgrade, its
-/// own deletion, and a restore.
+/// An operation that the user has written. It outlasts the NodeOps that it generates, its own
+/// deletion, and a restore.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     /// The object after each write of the user, with the time of that write.
@@ -18,8 +18,8 @@ pub(crate) struct Request {
     pub(crate) selected: Vec<String>,
     /// The latest of its creation, an edit of its spec and a retry.
     pub(crate) edited_at: Seconds,
-    /// The latest of its creation, a change of its image and a retry. With these, the user accepts
-    /// earlier failures.
+    /// The latest of its creation, a change of its image or cloud config, and a retry. With these,
+    /// the user accepts earlier failures.
     pub(crate) renewed_at: Seconds,
     pub(crate) deleted_at: Option<Seconds>,
     /// Whether its status has been terminal at any time since its image last changed.
@@ -111,6 +111,11 @@ impl Request {
 
     pub(crate) fn is_upgrade(&self) -> bool {
         self.object()["kind"] == "NodeOpUpgrade"
+    }
+
+    /// Returns `true` if the upgrade-controller generates its NodeOps.
+    pub(crate) fn is_relayed(&self) -> bool {
+        self.object()["kind"] != "NodeOp"
     }
 
     /// Returns each spec that was in force at any moment since this time.

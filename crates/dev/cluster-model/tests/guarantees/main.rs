@@ -12,8 +12,8 @@ mod situations;
 use std::fmt::Write as _;
 
 use cluster_model::{
-    Coverage, Judgment, Scenario, SearchResult, configuration_table, interruption_table, random,
-    rollback_table, search, shrink, table,
+    Controllers, Coverage, Judgment, Scenario, SearchResult, configuration_table,
+    interruption_table, node_config_table, random, rollback_table, search, shrink, table,
 };
 use controllers::controllers;
 use environment::{number, variable};
@@ -39,38 +39,37 @@ const REGRESSIONS: [&str; 13] = [
     "Upgrade/Four/Worker/SlowStart/Waiting+0:InjectFailingInit",
     "Upgrade/Four/Worker/TwoDatabases/Running+2:ChangeImage",
 ];
-/// Number of random scenarios, unless `MODEL_TIMES` multiplies it.
-const RANDOM_SCENARIOS: u64 = 60;
-/// Like `RANDOM_SCENARIOS`, for the tables of rollbacks and of configurations.
-const RANDOM_ROLLBACKS: u64 = 10;
+
+type Table = fn(Controllers, Coverage) -> Vec<Scenario>;
+
+/// The tables, each with its number of random scenarios, which `MODEL_TIMES` multiplies.
+const TABLES: [(&str, Table, u64); 5] = [
+    ("disturbances", table, 60),
+    ("rollbacks", rollback_table, 10),
+    ("configurations", configuration_table, 10),
+    ("interruptions", interruption_table, 0),
+    ("node-configs", node_config_table, 5),
+];
 
 fn scenarios(exceptions: &Exceptions) -> Vec<Scenario> {
     let coverage = match variable("TABLE").as_deref() {
         Some("full") => Coverage::Full,
         _ => Coverage::Rotating,
     };
-    let mut scenarios = table(controllers, coverage);
-    println!("{} cases in the table", scenarios.len());
+    let only = variable("ONLY");
     let first = number("SEED").unwrap_or(0);
-    let seeds = first..first + RANDOM_SCENARIOS * number("TIMES").unwrap_or(1);
-    let combined: Vec<_> = seeds.map(|seed| random(&scenarios, seed)).collect();
-    scenarios.extend(combined);
-    for (name, cases) in [
-        ("rollbacks", rollback_table(controllers, coverage)),
-        ("configurations", configuration_table(controllers, coverage)),
-    ] {
+    let mut scenarios = Vec::new();
+    for (name, table, combinations) in TABLES {
+        if only.as_ref().is_some_and(|only| !only.contains(name)) {
+            continue;
+        }
+        let cases = table(controllers, coverage);
         println!("{} cases in the table of {name}", cases.len());
-        let seeds = first..first + RANDOM_ROLLBACKS * number("TIMES").unwrap_or(1);
+        let seeds = first..first + combinations * number("TIMES").unwrap_or(1);
         scenarios.extend(seeds.map(|seed| random(&cases, seed)));
         scenarios.extend(cases);
     }
-    let interruptions = interruption_table(controllers, coverage);
-    println!(
-        "{} cases in the table of interruptions",
-        interruptions.len()
-    );
-    scenarios.extend(interruptions);
-    if coverage == Coverage::Rotating {
+    if coverage == Coverage::Rotating && only.is_none() {
         let named = REGRESSIONS.into_iter().chain(exceptions.cases());
         scenarios.extend(named.map(|case| case.parse::<Scenario>().unwrap()));
     }
@@ -134,7 +133,7 @@ fn guarantees_hold_under_every_disturbance() {
             writeln!(report, "{}", shrink(finding.clone(), controllers)).unwrap();
         }
     }
-    let is_complete = ["CASE", "SHARD", "LIMIT", "FAIL_FAST"]
+    let is_complete = ["ONLY", "CASE", "SHARD", "LIMIT", "FAIL_FAST"]
         .iter()
         .all(|name| variable(name).is_none());
     for (transition, cases) in &transitions {

@@ -736,6 +736,8 @@ mod configuration {
             "CommandStopsKubelet",
             "ChangeStopsKubelet",
             "ChangeStartsNoPod",
+            "LateStepStopsKubelet",
+            "StepFails",
         ];
         let names = settings.map(|setting| format!("Configure/Four/Worker/{setting}"));
         for ending in play_all(&names) {
@@ -743,6 +745,25 @@ mod configuration {
             assert!(ending.time_of(&["w1 is Failed", "has restored"]).is_some());
             assert_eq!(ending.machines["w2"].reboots, 0);
         }
+    }
+
+    /// The planned reboot is no crash, so the change still survives one.
+    #[test]
+    fn good_change_boots_twice() {
+        for (event, reboots) in [("", 2), ("/SecondBoot+25:PowerCut", 3)] {
+            let ending = play(&format!("Configure/Pair/Worker{event}"));
+            assert_eq!(ending.status["phase"], "Completed");
+            assert_eq!(ending.machines["w1"].reboots, reboots);
+        }
+    }
+
+    #[test]
+    fn revert_of_bad_edit_only_verifies_its_node() {
+        let ending = play("NodeConfig/Four/Worker/Finished+5:BreakConfig");
+        assert_eq!(state(&ending, "w1"), ("v1", 1, false));
+        // Two boots for each cloud config, and one after the restore.
+        assert_eq!(ending.machines["w1"].reboots, 5);
+        assert_eq!(ending.machines["w2"].reboots, 2);
     }
 
     #[test]
