@@ -1,23 +1,20 @@
 //! Executes a plan by creating, patching or deleting a NodeOp. Makes no decisions.
 
 use api_types::nodeop::NodeOp;
-use api_types::nodeopupgrade::NodeOpUpgrade;
-use kube::ResourceExt as _;
 use kube::api::DeleteParams;
 use operator_runtime::api::{ApiError, Creation, Requests, Result, unless_changed};
 use operator_runtime::webhook;
 
-use crate::decide::Action;
+use crate::plan::Action;
 
 /// Sends the API request for an action. If the API server rejects the request, returns its message
-/// with a remedy. NodeOp names are derived from the upgrade, so repeating a request cannot create a
+/// with a remedy. NodeOp names are derived from their owner, so repeating a request cannot create a
 /// duplicate.
 pub(crate) async fn act(
     requests: &Requests,
-    upgrade: &NodeOpUpgrade,
+    namespace: &str,
     action: &Action,
 ) -> Result<Option<String>> {
-    let namespace = upgrade.namespace().unwrap_or_default();
     let done = match action {
         Action::Create(node_op) => match requests.create::<NodeOp>(node_op).await? {
             Creation::New(_) | Creation::Exists(_) => Ok(()),
@@ -25,12 +22,12 @@ pub(crate) async fn act(
         },
         Action::Patch { name, patch } => {
             let what = format!("edit nodeop {namespace}/{name}");
-            let patched = requests.merge_patch::<NodeOp>(Some(&namespace), name, &what, patch);
+            let patched = requests.merge_patch::<NodeOp>(Some(namespace), name, &what, patch);
             unless_changed(patched.await).map(|_| ())
         }
         Action::Delete { name, uid } => {
             let params = DeleteParams::background();
-            let deleted = requests.delete::<NodeOp>(&namespace, name, Some(uid), params);
+            let deleted = requests.delete::<NodeOp>(namespace, name, Some(uid), params);
             deleted.await
         }
     };

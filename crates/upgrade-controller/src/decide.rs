@@ -36,14 +36,11 @@ pub(crate) use request::{is_finished, needs_new_node_op, yields_to_later_upgrade
 pub(crate) use restore::record_end;
 
 use crate::objects::node_op::node_op;
+use crate::plan::{FirstStatusWait, keeps_node_ops};
 use crate::status::{self, is_terminal};
 
-/// If a NodeOp has no status after this long, the nodeop-controller is considered missing.
-const CONTROLLER_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 /// Interval at which to check whether the upgrade that takes precedence has finished.
 const PRECEDENCE_POLL: SignedDuration = SignedDuration::from_secs(15);
-/// The finalizer of an object that is deleted with `--cascade=orphan`.
-const FINALIZER_ORPHAN: &str = "orphan";
 
 /// Decides what one reconcile does next.
 pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
@@ -174,11 +171,7 @@ fn cancel(observed: &Observed<'_>, mut status: NodeOpUpgradeStatus, now: Timesta
         status.current = None;
         status = status::set(status, upgrade, None, Reason::Deleting, message, now);
     }
-    if upgrade
-        .finalizers()
-        .iter()
-        .any(|name| name == FINALIZER_ORPHAN)
-    {
+    if keeps_node_ops(upgrade) {
         return Plan::report(status);
     }
     let remaining = [observed.node_op, observed.recovery_op]
@@ -467,30 +460,14 @@ fn wait_for_first_status(
     node_op: &NodeOp,
     now: Timestamp,
 ) -> (NodeOpUpgradeStatus, Then) {
-    let name = upgrade.name_any();
-    let created = node_op.metadata.creation_timestamp.as_ref();
-    let waited = created.map_or(SignedDuration::ZERO, |created| {
-        now.duration_since(created.0)
-    });
     let status = NodeOpUpgradeStatus {
-        node_op_name: Some(name.clone()),
+        node_op_name: Some(upgrade.name_any()),
         ..status::restarted(upgrade.status.clone().unwrap_or_default())
     };
-    if waited < CONTROLLER_TIMEOUT {
-        let message = format!("Waiting for the nodeop-controller to start nodeop/{name}.");
-        return (
-            waiting(upgrade, status, Reason::Pending, &message, now),
-            Then::Poll(CONTROLLER_TIMEOUT - waited),
-        );
-    }
-    let message = format!(
-        "The nodeop-controller has not started nodeop/{name} within {} s. Check that it runs, or \
-         install it with the Helm value nodeop.enabled=true.",
-        CONTROLLER_TIMEOUT.as_secs()
-    );
-    let reason = Reason::NodeOpControllerMissing;
-    let status = status::set(status, upgrade, None, reason, &message, now);
-    (status, Then::AwaitChange)
+    let wait = FirstStatusWait::new(node_op, now);
+    let (holds, reason) = (wait.true_condition, wait.reason);
+    let status = status::set(status, upgrade, holds, reason, &wait.message, now);
+    (status, wait.then)
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 use api_types::conditions::{Reason, types};
 use api_types::nodeop::NodeOp;
 use api_types::nodeopupgrade::NodeOpUpgrade;
-use kube::ResourceExt as _;
-use operator_runtime::api::Result;
-use operator_runtime::stored::{self, Stored};
+use kube::{Resource, ResourceExt as _};
+use operator_runtime::api::{Namespaced, Result};
+use operator_runtime::stored::{self, Stored, Unreadable};
 
 use crate::context::Context;
 use crate::decide::{Precedence, needs_new_node_op, yields_to_later_upgrades};
@@ -57,12 +57,12 @@ pub(crate) async fn observe(context: &Context, upgrade: &NodeOpUpgrade) -> Resul
 /// Reads a NodeOp from the API server, because a cache could be stale. If the NodeOp cannot be
 /// deserialized, returns its readable parts: its owner and the progress of its nodes are
 /// sufficient.
-async fn read_node_op(
+pub(crate) async fn read_node_op(
     context: &Context,
-    upgrade: &NodeOpUpgrade,
+    owner: &impl Resource,
     name: &str,
 ) -> Result<Option<NodeOp>> {
-    let namespace = upgrade.namespace().unwrap_or_default();
+    let namespace = owner.namespace().unwrap_or_default();
     let node_op = stored::read(&context.requests, &namespace, name).await?;
     Ok(node_op.map(|found| match found {
         Stored::Readable(node_op) => node_op,
@@ -83,19 +83,23 @@ pub(crate) async fn read_upgrade(
         }
         Some(Stored::Unreadable(unreadable)) => {
             context.summaries.record_unreadable(&watched.metadata);
-            let condition = types::PROGRESSING;
-            let reason = if unreadable.is_in_status {
-                Reason::ReconcileFailed.as_str()
-            } else {
-                Reason::InvalidSpec.as_str()
-            };
-            unreadable
-                .reject::<NodeOpUpgrade>(&context.requests, condition, reason)
-                .await?;
+            reject::<NodeOpUpgrade>(context, &unreadable).await?;
             Ok(None)
         }
         None => Ok(None),
     }
+}
+
+/// Says in the status of an object why it cannot be read.
+pub(crate) async fn reject<K: Namespaced>(context: &Context, object: &Unreadable) -> Result<()> {
+    let reason = if object.is_in_status {
+        Reason::ReconcileFailed
+    } else {
+        Reason::InvalidSpec
+    };
+    object
+        .reject::<K>(&context.requests, types::PROGRESSING, reason.as_str())
+        .await
 }
 
 /// Reads the other upgrades from the API server one at a time, because the cache holds only their

@@ -16,7 +16,7 @@ use api_types::nodeopupgrade::{
     HistoryEntry, NodeOpUpgrade, NodeOpUpgradeStatus, UpgradePhase, UpgradeResult,
 };
 use api_types::rollout::RolloutStatus;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::conditions;
 use operator_runtime::text::one_line;
@@ -28,7 +28,7 @@ pub(crate) use coverage::{Results, with_coverage};
 pub(crate) use rollback::{
     copy_message_to_conditions, follow_fallbacks, rollback_wait, with_rollback,
 };
-pub(crate) use transitions::{Report, reports};
+pub(crate) use transitions::{Report, progress_change, reports};
 
 /// Maximum length of a condition's message, in bytes.
 const MAX_CONDITION_MESSAGE_BYTES: usize = 1024;
@@ -341,22 +341,8 @@ pub(crate) fn set(
     now: Timestamp,
 ) -> NodeOpUpgradeStatus {
     let generation = upgrade.metadata.generation;
-    let text = one_line(message, MAX_CONDITION_MESSAGE_BYTES);
-    for name in [types::COMPLETE, types::FAILED, types::PROGRESSING] {
-        let known = &mut status.conditions;
-        let is_true = true_condition == Some(name);
-        conditions::set(
-            known,
-            conditions::Update {
-                type_: name,
-                is_true,
-                reason: reason.as_str(),
-                message: &text,
-                observed_generation: generation,
-            },
-            now,
-        );
-    }
+    let known = &mut status.conditions;
+    set_conditions(known, generation, true_condition, reason, message, now);
     // `status` may have the conditions of the NodeOp, so restore the stored transition times.
     // Otherwise, each reconcile would see a new transition, and write the status again.
     let stored = upgrade
@@ -379,6 +365,28 @@ pub(crate) fn set(
     status.observed_generation = generation;
     status.message = Some(message.to_owned());
     status
+}
+
+/// Sets the conditions Complete, Failed and Progressing, of which only `true_condition` is True.
+pub(crate) fn set_conditions(
+    known: &mut Vec<Condition>,
+    observed_generation: Option<i64>,
+    true_condition: Option<&str>,
+    reason: Reason,
+    message: &str,
+    now: Timestamp,
+) {
+    let text = one_line(message, MAX_CONDITION_MESSAGE_BYTES);
+    for type_ in [types::COMPLETE, types::FAILED, types::PROGRESSING] {
+        let update = conditions::Update {
+            type_,
+            is_true: true_condition == Some(type_),
+            reason: reason.as_str(),
+            message: &text,
+            observed_generation,
+        };
+        conditions::set(known, update, now);
+    }
 }
 
 /// Returns the delay before `after` has to be written over `before`, or `None` if they are equal.

@@ -2,20 +2,20 @@
 
 use api_types::conditions::{self, Reason, types};
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
-use api_types::nodeop::{NodeOp, NodeOpSpec, NodeOpStatus};
+use api_types::nodeop::NodeOp;
 use api_types::nodeopupgrade::{NodeOpUpgrade, NodeOpUpgradeStatus};
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use operator_runtime::merge_patch::difference;
-use serde_json::{Value, json};
 
 use super::precedence::Precedence;
 use super::request::needs_new_node_op;
 use crate::objects::BuildSettings;
+pub(crate) use crate::plan::{Action, Then};
+pub(super) use crate::plan::{DELETION_POLL, reported};
 use crate::status;
 
-/// Interval at which to check whether a terminating NodeOp is gone.
-pub(super) const DELETION_POLL: SignedDuration = SignedDuration::from_secs(5);
+/// The next step of an upgrade's reconcile.
+pub(crate) type Plan = crate::plan::Plan<NodeOpUpgradeStatus>;
 
 /// The state that a decision is based on.
 #[derive(Clone, Copy, Debug)]
@@ -35,75 +35,6 @@ pub(crate) struct Observed<'a> {
     pub(crate) rejection: Option<&'a str>,
     /// Settings from the controller's flags.
     pub(crate) settings: &'a BuildSettings,
-}
-
-/// An API request that changes a NodeOp.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Action {
-    /// Create this NodeOp.
-    Create(Box<NodeOp>),
-    /// Merge a patch into the NodeOp.
-    Patch { name: String, patch: Value },
-    /// Delete the NodeOp, if it has this UID.
-    Delete { name: String, uid: String },
-}
-
-impl Action {
-    /// Returns the patch that gives the NodeOp this spec, or `None` if the spec is unchanged.
-    pub(super) fn edit(node_op: &NodeOp, spec: &NodeOpSpec) -> Option<Self> {
-        let change = difference(&json!(node_op.spec), &json!(spec))?;
-        let patch = json!({"metadata": {"uid": node_op.metadata.uid}, "spec": change});
-        Some(Self::patch(node_op, patch))
-    }
-
-    fn patch(node_op: &NodeOp, patch: Value) -> Self {
-        let name = node_op.name_any();
-        Self::Patch { name, patch }
-    }
-
-    /// Tells the NodeOp to start no further node, because a new one will take its place.
-    pub(super) fn stop(node_op: &NodeOp) -> Self {
-        let annotations = json!({ANNOTATION_REPLACED: VALUE_TRUE});
-        let patch = json!({"metadata": {"uid": node_op.metadata.uid, "annotations": annotations}});
-        Self::patch(node_op, patch)
-    }
-
-    pub(super) fn delete(node_op: &NodeOp) -> Self {
-        Self::Delete {
-            name: node_op.name_any(),
-            uid: node_op.uid().unwrap_or_default(),
-        }
-    }
-}
-
-/// The next step of a reconcile.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Plan {
-    /// Send this request, and decide again.
-    Act(Action),
-    /// Write this status, unless it is unchanged.
-    UpdateStatus(Box<NodeOpUpgradeStatus>, Then),
-}
-
-/// What follows a status update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Then {
-    /// The status records the intent to send a request, so decide again once it is written.
-    DecideAgain,
-    /// Reconcile again after at most this time.
-    Poll(SignedDuration),
-    /// Only a change of the upgrade or its NodeOp can change the decision.
-    AwaitChange,
-}
-
-impl Plan {
-    pub(super) fn update(status: NodeOpUpgradeStatus, then: Then) -> Self {
-        Self::UpdateStatus(Box::new(status), then)
-    }
-
-    pub(super) fn report(status: NodeOpUpgradeStatus) -> Self {
-        Self::update(status, Then::AwaitChange)
-    }
 }
 
 /// Returns a status that says what the upgrade is waiting for, and that it will continue
@@ -135,12 +66,6 @@ pub(super) fn is_replaced(node_op: &NodeOp) -> bool {
     value.is_some_and(|value| value == VALUE_TRUE)
 }
 
-/// Returns the NodeOp's status, if the nodeop-controller has observed the NodeOp.
-pub(super) fn reported(node_op: &NodeOp) -> Option<&NodeOpStatus> {
-    let status = node_op.status.as_ref()?;
-    (status.phase.is_some() || !status.conditions.is_empty()).then_some(status)
-}
-
 /// Returns `true` if the NodeOp has a status, but no result.
 pub(super) fn is_running(node_op: &NodeOp) -> bool {
     reported(node_op).is_some_and(|status| !conditions::has_finished(&status.conditions))
@@ -162,12 +87,7 @@ pub(super) fn act(
     let Some(cause) = observed.rejection else {
         return Plan::Act(action);
     };
-    let (verb, name) = match action {
-        Action::Create(node_op) => ("create", node_op.name_any()),
-        Action::Patch { name, .. } => ("edit", name),
-        Action::Delete { name, .. } => ("delete", name),
-    };
-    let message = format!("Cannot {verb} nodeop/{name}: {cause}");
+    let message = action.describe_rejection(cause);
     // An upgrade that only waits for new nodes keeps its result.
     let stored = upgrade.status.clone().unwrap_or_default();
     let has_result = status::is_terminal(&stored) && status::is_terminal(&status);

@@ -14,7 +14,7 @@ use api_types::nodeopupgrade::{
 use api_types::rollback::{self, RollbackScope};
 use api_types::rollout::Rollout;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use kube::{Resource as _, ResourceExt as _};
+use kube::{Resource, ResourceExt as _};
 use operator_runtime::names::{cut_with_hash, short_hash};
 
 use super::settings::BuildSettings;
@@ -186,21 +186,24 @@ fn metadata(upgrade: &NodeOpUpgrade, node_op_name: String) -> ObjectMeta {
     let name = upgrade.name_any();
     let label = cut_with_hash(&name, MAX_LABEL_VALUE_LENGTH);
     let full_name = (label != name).then(|| (LABEL_NODEOPUPGRADE.to_owned(), name.clone()));
-    // A foreground deletion of the upgrade waits until the NodeOp has released its nodes.
-    let owner = upgrade
-        .controller_owner_ref(&())
-        .map(|owner| OwnerReference {
-            block_owner_deletion: Some(true),
-            ..owner
-        });
     ObjectMeta {
         name: Some(node_op_name),
         namespace: upgrade.metadata.namespace.clone(),
         labels: Some(BTreeMap::from([(LABEL_NODEOPUPGRADE.to_owned(), label)])),
         annotations: full_name.map(|annotation| BTreeMap::from([annotation])),
-        owner_references: owner.map(|owner| vec![owner]),
+        owner_references: owner_references(upgrade),
         ..ObjectMeta::default()
     }
+}
+
+/// A foreground deletion of the owner waits until the NodeOp has released its nodes.
+pub(crate) fn owner_references(
+    owner: &impl Resource<DynamicType = ()>,
+) -> Option<Vec<OwnerReference>> {
+    Some(vec![OwnerReference {
+        block_owner_deletion: Some(true),
+        ..owner.controller_owner_ref(&())?
+    }])
 }
 
 /// Builds the spec. The destructuring is exhaustive, so that a new field cannot be overlooked.

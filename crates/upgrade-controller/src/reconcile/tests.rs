@@ -1,8 +1,10 @@
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use fake_apiserver::{ApiServer, Objects, cache};
 use kube::ResourceExt as _;
 use operator_runtime::api::Requests;
+use operator_runtime::reconcile::RETRY;
 use prometheus_client::registry::Registry;
 use serde_json::json;
 

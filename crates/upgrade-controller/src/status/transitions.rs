@@ -4,6 +4,7 @@
 use api_types::conditions::{Reason, has_finished, types};
 use api_types::nodeop::{FallbackPhase, NodePhase, NodeReason, NodeStatus};
 use api_types::nodeopupgrade::{Deferral, NodeOpUpgradeStatus, UpgradePhase};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use operator_runtime::conditions;
 
 use crate::node_result::NodeResult;
@@ -187,18 +188,31 @@ fn rollbacks<'a>(
         })
 }
 
-/// Returns the change of the upgrade itself: a new reason of its Progressing condition.
+/// Returns the change of the upgrade itself.
 fn upgrade_change(before: &NodeOpUpgradeStatus, after: &NodeOpUpgradeStatus) -> Option<Report> {
-    let now = conditions::find(&after.conditions, types::PROGRESSING)?;
-    let then = conditions::find(&before.conditions, types::PROGRESSING);
+    let has_failed = after.phase == Some(UpgradePhase::Failed);
+    let names = ["UpgradeStarted", "UpgradeCompleted", "UpgradeFailed"];
+    progress_change(&before.conditions, &after.conditions, has_failed, names)
+}
+
+/// Reports a new reason of the Progressing condition. The start and the results have Events with
+/// the given reasons.
+pub(crate) fn progress_change(
+    before: &[Condition],
+    after: &[Condition],
+    has_failed: bool,
+    [started, completed, failed]: [&str; 3],
+) -> Option<Report> {
+    let now = conditions::find(after, types::PROGRESSING)?;
+    let then = conditions::find(before, types::PROGRESSING);
     if then.is_some_and(|then| then.reason == now.reason) {
         return None;
     }
-    let (reason, warning) = match (has_finished(&after.conditions), after.phase) {
-        (true, Some(UpgradePhase::Failed)) => ("UpgradeFailed", true),
-        (true, _) => ("UpgradeCompleted", false),
+    let (reason, warning) = match (has_finished(after), has_failed) {
+        (true, true) => (failed, true),
+        (true, false) => (completed, false),
         (false, _) => match Reason::from_condition(now) {
-            Some(Reason::Running) => ("UpgradeStarted", false),
+            Some(Reason::Running) => (started, false),
             // Pending is transient. The other reasons concern individual nodes and change often,
             // and the NodeOp has Events for them.
             Some(
