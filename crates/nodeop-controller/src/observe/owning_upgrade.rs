@@ -10,11 +10,13 @@ use api_types::nodeop::{NodeOp, NodeOpStatus};
 use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
 use api_types::rollout::{PreRolloutJobState, RolloutStatus};
 use kube::ResourceExt as _;
-use operator_runtime::api::Result;
+use kube::core::{DynamicObject, ObjectMeta, PartialObjectMetaExt as _};
+use operator_runtime::api::{ApiError, Namespaced, Result};
 use operator_runtime::conditions;
 use operator_runtime::owners::is_owned_by;
 use operator_runtime::stored::{self, Stored};
 use serde::Deserialize as _;
+use serde_json::json;
 
 use crate::context::Context;
 use crate::state::blocker::Blocker;
@@ -29,6 +31,14 @@ pub(crate) enum Hold {
 }
 
 impl Hold {
+    fn of<K: Namespaced>(owner: Option<&Stored<K>>, paused: fn(&K) -> bool) -> Option<Self> {
+        match owner.filter(|owner| metadata(owner).deletion_timestamp.is_none()) {
+            Some(Stored::Readable(owner)) => paused(owner).then_some(Self::Paused),
+            Some(Stored::Unreadable(owner)) => is_paused(&owner.object).then_some(Self::Paused),
+            None => Some(Self::Gone),
+        }
+    }
+
     /// Returns why no node starts.
     pub(crate) fn blocker(self) -> Blocker {
         match self {
@@ -51,12 +61,8 @@ pub(crate) async fn hold(context: &Context, node_op: &NodeOp) -> Result<Option<H
     if !node_op.purpose().is_part_of_upgrade() {
         return Ok(None);
     }
-    Ok(match read(context, node_op).await? {
-        Some(upgrade) if upgrade.metadata.deletion_timestamp.is_none() => {
-            upgrade.spec.paused.then_some(Hold::Paused)
-        }
-        _ => Some(Hold::Gone),
-    })
+    let upgrade = read_owner::<NodeOpUpgrade>(context, node_op, upgrade_name(node_op)).await?;
+    Ok(Hold::of(upgrade.as_ref(), |upgrade| upgrade.spec.paused))
 }
 
 /// Returns the initial status of a NodeOp that replaces an earlier one, if completed nodes of the
@@ -97,31 +103,58 @@ pub(crate) async fn inherited_status(
     }))
 }
 
-/// Reads the upgrade that owns the NodeOp from the API server. If the upgrade cannot be parsed, the
-/// result has only its metadata, `spec.paused` and its status.
+/// Reads the upgrade that owns the NodeOp. If its spec cannot be parsed, the result has only its
+/// metadata, `spec.paused` and its status. A status that cannot be parsed is an error, because the
+/// caller would otherwise forget the results of earlier NodeOps.
 pub(crate) async fn read(context: &Context, node_op: &NodeOp) -> Result<Option<NodeOpUpgrade>> {
-    if node_op.owner_references().is_empty() {
-        return Ok(None);
-    }
-    let Some(name) = upgrade_name(node_op) else {
+    let object = match read_owner(context, node_op, upgrade_name(node_op)).await? {
+        Some(Stored::Readable(upgrade)) => return Ok(Some(upgrade)),
+        Some(Stored::Unreadable(unreadable)) => unreadable.object,
+        None => return Ok(None),
+    };
+    let readable_parts = json!({
+        "metadata": object.metadata,
+        "spec": {"image": "", "paused": is_paused(&object)},
+        "status": object.data["status"],
+    });
+    NodeOpUpgrade::deserialize(readable_parts)
+        .map(Some)
+        .map_err(|_| unreadable_status(&object))
+}
+
+/// Reads the object with this name from the API server, if it owns the NodeOp.
+async fn read_owner<K: Namespaced>(
+    context: &Context,
+    node_op: &NodeOp,
+    name: Option<&str>,
+) -> Result<Option<Stored<K>>> {
+    let Some(name) = name.filter(|_| !node_op.owner_references().is_empty()) else {
         return Ok(None);
     };
     let namespace = node_op.namespace().unwrap_or_default();
-    let upgrade = match stored::read(&context.requests, &namespace, name).await? {
-        Some(Stored::Readable(upgrade)) => Some(upgrade),
-        Some(Stored::Unreadable(unreadable)) => {
-            let object = unreadable.object;
-            NodeOpUpgrade::deserialize(serde_json::json!({
-                "metadata": object.metadata,
-                "spec": {"image": "", "paused": object.data["spec"]["paused"] == true},
-            }))
-            .ok()
-            .map(|upgrade| NodeOpUpgrade {
-                status: Option::deserialize(&object.data["status"]).unwrap_or_default(),
-                ..upgrade
-            })
-        }
-        None => None,
-    };
-    Ok(upgrade.filter(|upgrade| is_owned_by(node_op, upgrade)))
+    let found = stored::read::<K>(&context.requests, &namespace, name).await?;
+    Ok(found.filter(|found| {
+        let owner = metadata(found).clone().into_response_partial::<K>();
+        is_owned_by(node_op, &owner)
+    }))
+}
+
+fn metadata<K: Namespaced>(owner: &Stored<K>) -> &ObjectMeta {
+    match owner {
+        Stored::Readable(owner) => owner.meta(),
+        Stored::Unreadable(unreadable) => &unreadable.object.metadata,
+    }
+}
+
+fn is_paused(owner: &DynamicObject) -> bool {
+    owner.data["spec"]["paused"] == true
+}
+
+/// Leaves out serde's error, which may quote a value. The owner's own status names the field.
+fn unreadable_status(owner: &DynamicObject) -> ApiError {
+    let cause = "it does not fit this version of the operator";
+    ApiError::Failed {
+        what: format!("read the status of the owner {}", owner.name_any()),
+        source: kube::Error::Service(cause.into()).into(),
+    }
 }

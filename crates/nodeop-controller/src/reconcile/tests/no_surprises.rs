@@ -31,6 +31,17 @@ async fn upgrade_pause_or_deletion_holds_without_its_controller() {
     }
 }
 
+/// The status may have nodes that an earlier NodeOp has completed, and that are still watched.
+#[tokio::test(start_paused = true)]
+async fn node_op_waits_until_status_of_upgrade_is_readable() {
+    let mut world = upgrade(json!({}), &["a"]);
+    world.patch(UPGRADE, json!({"status": {"nodeStatuses": 5}}));
+    assert!(world.reconcile().await.is_err());
+    assert_eq!(world.paths("/pods/"), [""; 0]);
+    world.patch(UPGRADE, json!({"status": null}));
+    world.reach("a", NodeStep::Running).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn orphaned_upgrade_node_op_never_starts() {
     let mut world = upgrade(json!({}), &["a"]);
