@@ -81,9 +81,9 @@ pub const LEASES_OF_GO_OPERATOR: [&str; 2] =
 /// Label on a NodeOp that a NodeConfig created: the name of the NodeConfig.
 pub const LABEL_NODECONFIG: &str = "operator.kairos.io/nodeconfig";
 
-/// Annotation on the NodeOp of a NodeConfig: the request for which it was created. The value is
-/// internal.
-pub const ANNOTATION_CONFIG_REQUEST: &str = "operator.kairos.io/config-request";
+/// Annotation on the NodeOp of a NodeConfig: the generation of the NodeConfig that it carries out.
+/// While the NodeConfig has another generation, no further node starts.
+pub const ANNOTATION_CONFIG_GENERATION: &str = "operator.kairos.io/config-generation";
 
 /// Annotation on a Node: the workloads that were Ready there before an operation claimed it, as
 /// JSON. After a failure, it stays until an operation that reboots the node succeeds.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
 
 use crate::concurrency::{Concurrency, NodeCount};
-use crate::names::LABEL_NODECONFIG;
+use crate::names::{ANNOTATION_CONFIG_GENERATION, LABEL_NODECONFIG};
 use crate::nodeop::{NodeCounts, Phase};
 use crate::nodeopupgrade::UpgradeDrainOptions;
 use crate::osartifact::SecretKeySelector;
@@ -121,7 +121,7 @@ pub struct NodeConfigSpec {
 
     /// Maximum number of nodes to change at once: an integer, or a percentage of the matching nodes
     /// such as "25%" (rounded down, but at least one). 0 means all nodes at once. The first worker,
-    /// control-plane nodes and nodes that join later always go one at a time.
+    /// control-plane nodes and nodes that join after the rollout always go one at a time.
     #[serde(default = "default_concurrency")]
     #[schemars(schema_with = "crate::concurrency::schema")]
     pub concurrency: Concurrency,
@@ -247,17 +247,29 @@ pub struct AcceptedConfig {
     /// A hash of cloudConfig, or of the name and key in cloudConfigRef.
     pub source: String,
 
+    /// A hash of nodeSelector and fallbackAfterSeconds, which a NodeOp cannot change.
+    pub fixed_fields: String,
+
     /// The value of the annotation operator.kairos.io/retry.
     pub retry: Option<String>,
 
     /// The generation of the spec in which this request was accepted.
     pub generation: i64,
+
+    /// The UID of the previous NodeOp, which is deleted before the next one is created.
+    pub replaces: Option<String>,
 }
 
 /// Returns the name of the NodeConfig that has created this NodeOp, which may no longer own it.
 pub fn config_name(node_op: &impl Resource) -> Option<&str> {
     let labels = node_op.meta().labels.as_ref()?;
     labels.get(LABEL_NODECONFIG).map(String::as_str)
+}
+
+/// Returns the generation of its NodeConfig that a NodeOp carries out.
+pub fn config_generation(node_op: &impl Resource) -> Option<i64> {
+    let annotations = node_op.meta().annotations.as_ref()?;
+    annotations.get(ANNOTATION_CONFIG_GENERATION)?.parse().ok()
 }
 
 fn default_concurrency() -> Concurrency {

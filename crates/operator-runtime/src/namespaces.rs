@@ -14,7 +14,7 @@ use kube::{Api, Client};
 
 use crate::api::Namespaced;
 use crate::untrusted::Untrusted;
-use crate::watch::{cached, resilient_watch};
+use crate::watch::{Crd, cached, watch_kind};
 
 /// The namespaces in which a controller works; flatten it into the controller's own arguments.
 #[derive(Debug, Clone, Default, Args)]
@@ -31,11 +31,21 @@ pub struct Namespaces {
 }
 
 impl Namespaces {
-    /// Returns the changes of all objects of a kind in these namespaces, see [`resilient_watch`].
+    /// Returns the changes of all objects of a kind in these namespaces, see
+    /// [`resilient_watch`](crate::watch::resilient_watch).
     pub fn watch<K: Namespaced + Untrusted>(
         &self,
         client: &Client,
         config: &watcher::Config,
+    ) -> BoxStream<'static, watcher::Result<Event<K>>> {
+        self.watch_kind(client, config, Crd::Required)
+    }
+
+    fn watch_kind<K: Namespaced + Untrusted>(
+        &self,
+        client: &Client,
+        config: &watcher::Config,
+        crd: Crd,
     ) -> BoxStream<'static, watcher::Result<Event<K>>> {
         let mut names = self.watch_namespaces.clone();
         names.retain(|name| !name.is_empty());
@@ -46,17 +56,31 @@ impl Namespaces {
             }
             Ok(Event::Init | Event::InitDone) | Err(_) => true,
         };
-        resilient_watch(Api::all(client.clone()), config.clone())
+        watch_kind(Api::all(client.clone()), config.clone(), crd)
             .filter(move |event| ready(is_watched(event)))
             .boxed()
     }
 
     /// Returns a controller for the objects of a kind in these namespaces.
     pub fn controller<K: Namespaced + Untrusted + Sync>(&self, client: &Client) -> Controller<K> {
-        let (store, writer) = reflector::store::<K>();
-        let changes = self.watch(client, &watcher::Config::default());
-        Controller::for_stream(cached(changes, writer).applied_objects(), store)
+        controller_for(self.watch(client, &watcher::Config::default()))
     }
+
+    /// Like [`controller`](Self::controller), for a kind that has no objects while its CRD is
+    /// missing.
+    pub fn optional_controller<K: Namespaced + Untrusted + Sync>(
+        &self,
+        client: &Client,
+    ) -> Controller<K> {
+        controller_for(self.watch_kind(client, &watcher::Config::default(), Crd::Optional))
+    }
+}
+
+fn controller_for<K: Namespaced + Untrusted + Sync>(
+    changes: BoxStream<'static, watcher::Result<Event<K>>>,
+) -> Controller<K> {
+    let (store, writer) = reflector::store::<K>();
+    Controller::for_stream(cached(changes, writer).applied_objects(), store)
 }
 
 #[cfg(test)]

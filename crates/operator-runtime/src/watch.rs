@@ -15,7 +15,7 @@ use kube::{Api, Resource, ResourceExt as _};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::{sleep, timeout};
 
-use crate::client::{describe, retry_after};
+use crate::client::{ErrorKind, describe, retry_after};
 use crate::untrusted::{RawEvent, RawList, RawWatch, Untrusted, decode};
 
 /// Delay before an interrupted watch restarts. Constant, so that caches are fresh soon after a
@@ -23,6 +23,8 @@ use crate::untrusted::{RawEvent, RawList, RawWatch, Untrusted, decode};
 const RESTART_DELAY: Duration = Duration::from_secs(3);
 /// Longest wait for the next object or event. The API server ends each watch request after 290 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(295);
+/// Interval at which a watch checks whether a missing CRD has been installed.
+const MISSING_KIND_POLL: Duration = Duration::from_secs(30);
 /// Status code of a resourceVersion that is too old to resume from.
 const GONE: u16 = 410;
 
@@ -39,9 +41,27 @@ pub fn resilient_watch<K: Untrusted>(
     api: Api<K>,
     config: watcher::Config,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
+    watch_kind(api, config, Crd::Required)
+}
+
+/// What it means if the API server does not serve the kind of a watch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Crd {
+    /// The watch is out of sync.
+    Required,
+    /// There are no objects, until the CRD is installed.
+    Optional,
+}
+
+pub(crate) fn watch_kind<K: Untrusted>(
+    api: Api<K>,
+    config: watcher::Config,
+    crd: Crd,
+) -> BoxStream<'static, watcher::Result<Event<K>>> {
     let watcher = Watcher {
         api,
         config,
+        crd,
         state: State::Start,
         resource_version: None,
         is_out_of_sync: false,
@@ -90,6 +110,7 @@ where
 struct Watcher<K> {
     api: Api<K>,
     config: watcher::Config,
+    crd: Crd,
     state: State,
     /// Where the watch resumes. `None` until a list has finished.
     resource_version: Option<String>,
@@ -102,6 +123,8 @@ enum State {
     Start,
     Listing(Box<RawList>),
     Watching(RawWatch),
+    /// The optional CRD is not installed.
+    Missing,
 }
 
 impl<K: Untrusted> Watcher<K> {
@@ -113,6 +136,18 @@ impl<K: Untrusted> Watcher<K> {
                 Ok(Ok(None)) => continue,
                 Ok(Err(kube::Error::Api(status))) if status.code == GONE => {
                     self.resource_version = None;
+                    status.message
+                }
+                Ok(Err(kube::Error::Api(status)))
+                    if self.crd == Crd::Optional
+                        && ErrorKind::from_status(&status) == ErrorKind::NotFound =>
+                {
+                    self.resource_version = None;
+                    if matches!(self.state, State::Listing(_)) {
+                        self.state = State::Missing;
+                        self.set_out_of_sync(false);
+                        return Event::InitDone;
+                    }
                     status.message
                 }
                 Ok(Err(error)) => {
@@ -135,6 +170,10 @@ impl<K: Untrusted> Watcher<K> {
     async fn step(&mut self) -> kube::Result<Option<Event<K>>> {
         match &mut self.state {
             State::Start => self.start().await,
+            State::Missing => {
+                sleep(MISSING_KIND_POLL).await;
+                self.start().await
+            }
             State::Listing(list) => {
                 if let Some(json) = list.next().await? {
                     return Ok(Some(Event::InitApply(decode(&self.api, &json)?)));
@@ -280,6 +319,28 @@ mod tests {
                 })
                 .collect::<String>(),
             "-12334-"
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn optional_kind_is_empty_while_its_crd_is_missing() {
+        let missing = || Reply::Json(404, json!({"kind": "Status", "code": 404}));
+        let list = json!({"metadata": {"resourceVersion": "1"}, "items": [{"metadata": {}}]});
+        // The CRD is installed, and deleted again.
+        let mut replies = [missing(), Reply::Json(200, list)].into_iter();
+        let server = ApiServer::start(move |_| replies.next().unwrap_or_else(missing));
+        let api = Api::<Job>::default_namespaced(server.client());
+        let started_at = tokio::time::Instant::now();
+        let events = watch_kind(api, watcher::Config::default(), Crd::Optional);
+        let name = |event: watcher::Result<Event<Job>>| match event.unwrap() {
+            Event::Init => "init".to_owned(),
+            Event::InitDone => format!("done@{}", started_at.elapsed().as_secs()),
+            _ => "object".to_owned(),
+        };
+        let names: Vec<_> = events.take(7).map(name).collect().await;
+        assert_eq!(
+            names.join(" "),
+            "init done@0 init object done@30 init done@33"
         );
     }
 

@@ -7,7 +7,7 @@ use operator_runtime::namespaces::Namespaces;
 
 use crate::objects::BuildSettings;
 
-/// Carries out NodeOpUpgrades: creates one NodeOp for each, and shows its progress in the status.
+/// Carries out NodeOpUpgrades and NodeConfigs: creates a NodeOp for each, and shows its progress.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "upgrade-controller", version = api_types::BUILD_VERSION)]
 #[command(mut_arg("yield_to_lease", |flag| flag.default_values(LEASES_OF_GO_OPERATOR)))]

@@ -6,6 +6,7 @@ use kube::runtime::reflector::Store;
 use operator_runtime::api::Requests;
 
 use crate::metrics::Metrics;
+use crate::node_config::ConfigSeries;
 use crate::objects::BuildSettings;
 use crate::summaries::{Summaries, WatchedUpgrade};
 
@@ -15,6 +16,7 @@ pub(crate) struct Context {
     pub(crate) settings: BuildSettings,
     pub(crate) metrics: Metrics,
     pub(crate) summaries: Summaries,
+    pub(crate) configs: ConfigSeries,
     /// The metadata of all upgrades.
     pub(crate) upgrades: Store<WatchedUpgrade>,
     /// The metadata of all NodeOps.

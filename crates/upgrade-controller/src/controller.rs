@@ -1,13 +1,14 @@
-//! Sets up the watches of NodeOpUpgrades and NodeOps that trigger reconciles.
+//! Sets up the watches of NodeOpUpgrades, NodeConfigs and NodeOps that trigger reconciles.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
+use futures::channel::mpsc;
 use futures::future::LocalBoxFuture;
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt as _, future};
+use futures::{StreamExt as _, TryStreamExt as _, future};
 
 use kube::runtime::reflector::{self, ObjectRef};
 use kube::runtime::watcher::Event;
@@ -21,6 +22,7 @@ use crate::args::Args;
 use crate::context::{Context, WatchedNodeOp};
 use crate::metrics::Metrics;
 use crate::metrics::upgrades::GAUGES;
+use crate::node_config::{self, ConfigSeries, WatchedConfig};
 use crate::reconcile::reconcile;
 use crate::summaries::{Summaries, WatchedUpgrade};
 
@@ -29,6 +31,9 @@ use crate::summaries::{Summaries, WatchedUpgrade};
 const WATCH_SKEW: Duration = Duration::from_millis(500);
 /// Maximum number of edits that share one delay.
 const MAX_BATCH: usize = 1000;
+/// Maximum number of NodeOp events that wait for the controller of NodeConfigs. Its periodic
+/// reconcile makes up for further ones.
+const MAX_QUEUED_EVENTS: usize = 1000;
 
 /// Runs the controller until shutdown. It watches and writes only while this replica is the leader.
 pub fn run(runtime: Runtime, args: Args) -> LocalBoxFuture<'static, anyhow::Result<()>> {
@@ -44,10 +49,14 @@ async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()>
     let controller: Controller<WatchedUpgrade> = args.namespaces.controller(&client);
     let upgrades = controller.store();
     let summaries = Summaries::new(upgrades.clone());
-    let recorded = summaries.clone();
-    runtime
-        .metrics
-        .describe_objects(GAUGES, move || recorded.series());
+    // An update of the operator may come before that of its CRDs, and upgrades must keep working.
+    let config_controller: Controller<WatchedConfig> = args.namespaces.optional_controller(&client);
+    let watched_configs = config_controller.store();
+    let configs = ConfigSeries::new(watched_configs.clone());
+    let recorded = (summaries.clone(), configs.clone());
+    runtime.metrics.describe_objects(GAUGES, move || {
+        [recorded.0.series(), recorded.1.series()].concat()
+    });
     runtime.requests.leadership.acquired().await;
     let (node_ops, node_op_writer) = reflector::store();
     let context = Arc::new(Context {
@@ -55,11 +64,22 @@ async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()>
         settings: args.settings,
         metrics,
         summaries,
+        configs,
         upgrades,
         node_ops,
     });
     let node_op_watch = args.namespaces.watch(&client, &watcher::Config::default());
-    let node_ops = cached(node_op_watch, node_op_writer).touched_objects();
+    let (mut to_configs, config_events) = mpsc::channel(MAX_QUEUED_EVENTS);
+    let node_ops = cached(node_op_watch, node_op_writer)
+        .touched_objects()
+        .inspect_ok(move |node_op: &WatchedNodeOp| {
+            // Whoever owns the NodeOp, a NodeConfig of its name may be waiting for it.
+            let namespace = node_op.namespace().unwrap_or_default();
+            let config = ObjectRef::new(&node_op.name_any()).within(&namespace);
+            if watched_configs.get(&config).is_some() {
+                drop(to_configs.try_send(config));
+            }
+        });
     // Whether an upgrade may include new nodes depends on all other upgrades, so an edit of any
     // upgrade triggers a reconcile of each upgrade that includes new nodes.
     let edits = edits(args.namespaces.watch(&client, &watcher::Config::default()));
@@ -68,7 +88,7 @@ async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()>
     let covered = stream::unfold(context.summaries.clone(), |summaries| async move {
         Some((stream::iter(summaries.newly_covered().await), summaries))
     });
-    run_controller(
+    let run_upgrades = run_controller(
         controller
             .watches_stream(node_ops, |node_op: WatchedNodeOp| owner_of(&node_op))
             .reconcile_on(followers)
@@ -81,8 +101,18 @@ async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()>
             // Boxed, because the future is large.
             async move { Box::pin(reconcile(&upgrade, &context)).await }
         },
-    )
-    .await;
+    );
+    let run_configs = run_controller(
+        config_controller.reconcile_on(config_events),
+        &runtime,
+        "a nodeconfig",
+        &context.metrics.reconciles,
+        |config| {
+            let context = Arc::clone(&context);
+            async move { Box::pin(node_config::reconcile(&config, &context)).await }
+        },
+    );
+    future::join(Box::pin(run_upgrades), Box::pin(run_configs)).await;
     Ok(())
 }
 

@@ -1,10 +1,11 @@
 //! The controller for NodeOpUpgrades. It creates one NodeOp of the same name for each upgrade and
-//! copies its progress to the upgrade's status.
+//! copies its progress to the upgrade's status. [`node_config`] does the same for NodeConfigs, and
+//! shares the loop in `converge`.
 //!
 //! This controller never acts on a node. The nodeop-controller runs the NodeOp, whose preflight,
 //! command and verification are steps of the node agent's `upgrade` subcommand.
 //!
-//! The [`controller`] watches the metadata of both kinds. `reconcile` reads the upgrade from the
+//! The [`controller`] watches the metadata of these kinds. `reconcile` reads the upgrade from the
 //! API server, and then runs these stages, repeating them while there are requests to send:
 //!
 //! 1. `observe` reads the NodeOp, and the other upgrades if one of them may take precedence.
@@ -32,6 +33,7 @@ pub mod controller;
 mod converge;
 mod decide;
 mod metrics;
+pub mod node_config;
 mod node_result;
 pub mod objects;
 mod observe;

@@ -1,5 +1,6 @@
 //! Test fixtures, parsed from short YAML.
 
+use api_types::nodeconfig::NodeConfig;
 use api_types::nodeop::NodeOpStatus;
 use api_types::nodeopupgrade::NodeOpUpgrade;
 use k8s_openapi::jiff::Timestamp;
@@ -21,6 +22,18 @@ pub(crate) fn upgrade(spec: &str) -> NodeOpUpgrade {
     serde_json::from_value(serde_json::json!({
         "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeOpUpgrade",
         "metadata": {"name": "to-v2", "namespace": "shop", "uid": "uid-1",
+            "resourceVersion": "1", "generation": 1},
+        "spec": spec,
+    }))
+    .unwrap()
+}
+
+/// Returns the NodeConfig `shop/tuning` with UID `uid-1`, generation 1 and this spec.
+pub(crate) fn node_config(spec: &str) -> NodeConfig {
+    let spec: serde_json::Value = serde_saphyr::from_str(spec).unwrap();
+    serde_json::from_value(serde_json::json!({
+        "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeConfig",
+        "metadata": {"name": "tuning", "namespace": "shop", "uid": "uid-1",
             "resourceVersion": "1", "generation": 1},
         "spec": spec,
     }))

@@ -1,11 +1,12 @@
-//! What the NodeOp of an upgrade reads from that upgrade.
+//! What the NodeOp of an upgrade or a NodeConfig reads from that owner.
 //!
 //! Normally the upgrade-controller copies a pause to the NodeOp, and Kubernetes deletes the NodeOp
-//! together with its upgrade. But the upgrade-controller may be down because its node is rebooting,
-//! and a finalizer can delay the deletion. So this controller reads the upgrade itself before it
+//! together with its owner. But the upgrade-controller may be down because its node is rebooting,
+//! and a finalizer can delay the deletion. So this controller reads the owner itself before it
 //! disrupts a node.
 
 use api_types::conditions::{Reason, types};
+use api_types::nodeconfig::{NodeConfig, config_generation, config_name};
 use api_types::nodeop::{NodeOp, NodeOpStatus};
 use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
 use api_types::rollout::{PreRolloutJobState, RolloutStatus};
@@ -21,12 +22,12 @@ use serde_json::json;
 use crate::context::Context;
 use crate::state::blocker::Blocker;
 
-/// Why the upgrade does not let its NodeOp continue.
+/// Why the owner does not let its NodeOp continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hold {
-    /// `spec.paused` of the upgrade is true.
+    /// `spec.paused` of the owner is true.
     Paused,
-    /// The upgrade is being deleted, or the NodeOp has lost its owner, as in a restore.
+    /// The owner is being deleted, or the NodeOp has lost it, as in a restore.
     Gone,
 }
 
@@ -39,35 +40,72 @@ impl Hold {
         }
     }
 
-    /// Returns why no node starts.
-    pub(crate) fn blocker(self) -> Blocker {
+    fn blocker(self, owner: &str) -> Blocker {
         match self {
             Self::Paused => Blocker::new(
                 Reason::Paused,
-                "Paused. Set spec.paused of the upgrade to false to continue.",
+                format!("Paused. Set spec.paused of the {owner} to false to continue."),
             ),
             Self::Gone => Blocker::new(
                 Reason::UpgradeGone,
-                "The upgrade that created this NodeOp is gone or being deleted. To release its \
-                 nodes, delete this NodeOp.",
+                format!(
+                    "The {owner} that created this NodeOp is gone or being deleted. To release its \
+                     nodes, delete this NodeOp."
+                ),
             ),
         }
     }
 }
 
 /// Returns why the operation must not disrupt a further node. Sends a request only for the NodeOp
-/// of an upgrade.
+/// of an upgrade or a NodeConfig.
 pub(crate) async fn hold(context: &Context, node_op: &NodeOp) -> Result<Option<Hold>> {
-    if !node_op.purpose().is_part_of_upgrade() {
-        return Ok(None);
+    if node_op.purpose().is_part_of_upgrade() {
+        let upgrade = read_owner::<NodeOpUpgrade>(context, node_op, upgrade_name(node_op)).await?;
+        Ok(Hold::of(upgrade.as_ref(), |upgrade| upgrade.spec.paused))
+    } else if config_name(node_op).is_some() {
+        let config = read_config(context, node_op).await?;
+        Ok(Hold::of(config.as_ref(), |config| config.spec.paused))
+    } else {
+        Ok(None)
     }
-    let upgrade = read_owner::<NodeOpUpgrade>(context, node_op, upgrade_name(node_op)).await?;
-    Ok(Hold::of(upgrade.as_ref(), |upgrade| upgrade.spec.paused))
+}
+
+/// Returns why the owner lets no further node start. Besides a [`Hold`], that is an edit of a
+/// NodeConfig that the NodeOp lacks: it may correct the content, or deselect the next node.
+pub(crate) async fn blocker(context: &Context, node_op: &NodeOp) -> Result<Option<Blocker>> {
+    if config_name(node_op).is_none() {
+        let hold = hold(context, node_op).await?;
+        return Ok(hold.map(|hold| hold.blocker("upgrade")));
+    }
+    let config = read_config(context, node_op).await?;
+    if let Some(hold) = Hold::of(config.as_ref(), |config| config.spec.paused) {
+        return Ok(Some(hold.blocker("NodeConfig")));
+    }
+    let generation = config.and_then(|config| metadata(&config).generation);
+    let message = "No further node starts until the edit of the NodeConfig has taken effect.";
+    Ok((generation != config_generation(node_op)).then(|| Blocker::new(Reason::Pending, message)))
+}
+
+async fn read_config(context: &Context, node_op: &NodeOp) -> Result<Option<Stored<NodeConfig>>> {
+    read_owner(context, node_op, config_name(node_op)).await
+}
+
+/// Returns the hash that an earlier NodeOp of the NodeConfig has fixed for the same request.
+async fn inherited_hash(context: &Context, node_op: &NodeOp) -> Result<Option<String>> {
+    match read_config(context, node_op).await? {
+        Some(Stored::Readable(config)) => Ok(config.status.and_then(|status| status.content_hash)),
+        Some(Stored::Unreadable(config)) => {
+            Option::deserialize(&config.object.data["status"]["contentHash"])
+                .map_err(|_| unreadable_status(&config.object))
+        }
+        None => Ok(None),
+    }
 }
 
 /// Returns the initial status of a NodeOp that replaces an earlier one, if completed nodes of the
-/// earlier NodeOp are still watched, or workloads have stopped it. The upgrade has recorded both in
-/// its own status before it created this NodeOp.
+/// earlier NodeOp are still watched, or workloads have stopped it, or it has fixed the hash of a
+/// cloud config. The owner has recorded these in its own status before it created this NodeOp.
 pub(crate) async fn inherited_status(
     context: &Context,
     node_op: &NodeOp,
@@ -76,7 +114,14 @@ pub(crate) async fn inherited_status(
     let is_new = status.node_statuses.is_empty()
         && status.scope.is_none()
         && status.rollout.is_none()
+        && status.content_hash.is_none()
         && conditions::find(&status.conditions, types::COMPLETE).is_none();
+    if is_new && let Some(hash) = inherited_hash(context, node_op).await? {
+        return Ok(Some(NodeOpStatus {
+            content_hash: Some(hash),
+            ..status
+        }));
+    }
     // The NodeOp for the recovery system has another name, and results of its own.
     if !is_new || upgrade_name(node_op) != node_op.metadata.name.as_deref() {
         return Ok(None);

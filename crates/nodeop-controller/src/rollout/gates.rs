@@ -93,8 +93,8 @@ async fn check_start(
     let Some(first) = selection.start.first().or(selection.preflight.first()) else {
         return Ok(());
     };
-    if let Some(hold) = owning_upgrade::hold(context, reconcile.node_op).await? {
-        selection.defer_all(hold.blocker());
+    if let Some(blocker) = owning_upgrade::blocker(context, reconcile.node_op).await? {
+        selection.defer_all(blocker);
         return Ok(());
     }
     if status::size(view.entries) > status::FULL_BYTES {

@@ -47,9 +47,10 @@ const ROLLBACK: ObjectGauge = ObjectGauge {
     help: "1 for each failed node that returns or has returned to its previous image",
 };
 
-/// All gauges about upgrades, the most important one first.
+/// All gauges about objects, the most important one first.
 pub(crate) const GAUGES: &[&ObjectGauge] = &[
     &INFO,
+    &crate::node_config::INFO,
     &NODES,
     &START,
     &COMPLETION,

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::*;
 use crate::metrics::Metrics;
+use crate::node_config::{self, ConfigSeries, WatchedConfig};
 use crate::objects::BuildSettings;
 use crate::summaries::Summaries;
 use crate::testing::{at, upgrade};
@@ -39,6 +40,7 @@ impl Fixture {
             settings: BuildSettings::default(),
             metrics: Metrics::register(&mut Registry::default()),
             summaries: Summaries::new(cached.clone()),
+            configs: ConfigSeries::new(cache([])),
             upgrades: cached,
             node_ops: cache([]),
         };
@@ -300,4 +302,42 @@ async fn restored_upgrade_replaces_orphaned_node_ops() {
     ] {
         assert!(writes.iter().any(|write| write == expected), "{writes:?}");
     }
+}
+
+#[tokio::test]
+async fn node_config_reports_its_result_in_event_and_series() {
+    let config = crate::testing::node_config("cloudConfig: first");
+    let watched: WatchedConfig =
+        serde_json::from_value(json!({"metadata": config.metadata})).unwrap();
+    let mut fixture = Fixture::with(&[]);
+    fixture.context.configs = ConfigSeries::new(cache([watched.clone()]));
+    let node_op = NODE_OP.replace("to-v2", "tuning");
+    let path = node_op.replace("nodeops", "nodeconfigs");
+    let stored = json!(config);
+    fixture.objects.lock().unwrap().objects.insert(path, stored);
+    let reconcile = async || {
+        let next = node_config::reconcile(&watched, &fixture.context).await;
+        next.unwrap()
+    };
+    reconcile().await;
+    let conditions = [("Failed", "True"), ("Progressing", "False")].map(|(name, status)| {
+        json!({"type": name, "status": status, "reason": "Stopped", "message": "a has failed",
+            "lastTransitionTime": "2026-01-01T00:00:00Z"})
+    });
+    let failed = json!({"phase": "Failed", "conditions": conditions});
+    fixture.change(&node_op, &json!({"status": failed}));
+    reconcile().await;
+    reconcile().await;
+    let calls = fixture.server.requests();
+    let events: Vec<_> = calls
+        .iter()
+        .filter(|call| call.path.contains("/events"))
+        .map(|call| json!([call.body["type"], call.body["reason"], call.body["note"]]))
+        .collect();
+    assert_eq!(events, [json!(["Warning", "ConfigFailed", "a has failed"])]);
+    assert_eq!(
+        fixture.context.configs.series()[0][0].to_string(),
+        "nodeconfig_info{resource_namespace=\"shop\",name=\"tuning\",phase=\"Failed\",\
+         state=\"Failed\"} 1"
+    );
 }

@@ -31,6 +31,61 @@ async fn upgrade_pause_or_deletion_holds_without_its_controller() {
     }
 }
 
+const CONFIG: &str = "/apis/operator.kairos.io/v1alpha1/namespaces/shop/nodeconfigs/rollout";
+
+/// Returns a cluster whose NodeOp belongs to a NodeConfig.
+fn owned_by_node_config() -> World {
+    let world = upgrade(json!({}), &["a", "b"]);
+    let owner = json!({"apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeConfig",
+        "name": "rollout", "uid": "config-1"});
+    let metadata = json!({
+        "labels": {"nodeopupgrade.kairos.io/name": null,
+            "operator.kairos.io/nodeconfig": "rollout"},
+        "annotations": {"operator.kairos.io/config-generation": "1"},
+        "ownerReferences": [owner],
+    });
+    world.patch(NODE_OP, json!({"metadata": metadata}));
+    let config = json!({
+        "apiVersion": owner["apiVersion"], "kind": "NodeConfig",
+        "metadata": {"name": "rollout", "namespace": "shop", "uid": "config-1", "generation": 1},
+        "spec": {"cloudConfig": "first"}, "status": {"contentHash": "0a1b"},
+    });
+    world.put(CONFIG, config);
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_config_pause_or_deletion_holds_without_its_controller() {
+    for change in [
+        json!({"spec": {"paused": true}}),
+        json!({"spec": {"paused": true, "cloudConfig": 5}}),
+        json!({"metadata": {"deletionTimestamp": at(0), "finalizers": ["example.com/hold"]}}),
+    ] {
+        let mut world = owned_by_node_config();
+        world.reach("a", NodeStep::Running).await;
+        world.patch(CONFIG, change.clone());
+        world.end_jobs("Complete");
+        world.reconcile_after(60).await;
+        let reason = world.entry("a").reason;
+        assert_eq!(reason, Some(NodeReason::Paused), "{change}");
+        assert_eq!(world.paths("-reboot"), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn edit_of_node_config_lets_only_started_nodes_finish() {
+    let mut world = owned_by_node_config();
+    world.reach("a", NodeStep::Running).await;
+    assert_eq!(world.status().content_hash.as_deref(), Some("0a1b"));
+    world.patch(CONFIG, json!({"metadata": {"generation": 2}}));
+    complete(&mut world, "a").await;
+    world.reconcile_after(60).await;
+    assert_eq!(world.claim_and_cordon("b"), (false, false));
+    let annotations = json!({"operator.kairos.io/config-generation": "2"});
+    world.patch(NODE_OP, json!({"metadata": {"annotations": annotations}}));
+    world.reach("b", NodeStep::Running).await;
+}
+
 /// The status may have nodes that an earlier NodeOp has completed, and that are still watched.
 #[tokio::test(start_paused = true)]
 async fn node_op_waits_until_status_of_upgrade_is_readable() {
