@@ -17,6 +17,11 @@ annotations:
     - name: Kairos documentation
       url: https://kairos.io/docs/
   artifacthub.io/crds: |
+    - kind: NodeConfig
+      version: v1alpha1
+      name: nodeconfigs.operator.kairos.io
+      displayName: Node configuration
+      description: Puts a cloud config on Kairos nodes.
     - kind: NodeOp
       version: v1alpha1
       name: nodeops.operator.kairos.io

@@ -15,7 +15,7 @@ image:
 
 # Pull Secrets, as `[{name: NAME}]`, for the controllers and the Pods that they create. The operator
 # never copies a Secret, so create it in the chart's namespace, in labeller.detect.namespace, and in
-# each namespace with NodeOps, NodeOpUpgrades or OSArtifacts.
+# each namespace with NodeOps, NodeOpUpgrades, NodeConfigs or OSArtifacts.
 imagePullSecrets: []
 
 # Namespaces to watch, which must exist. The controllers can create Pods, Jobs,
@@ -151,8 +151,8 @@ nodeop:
     # Value of the PriorityClass. It is immutable, so change the name along with it.
     value: 1000000
 
-# The upgrade-controller runs each NodeOpUpgrade as a NodeOp. It requires the nodeop-controller
-# in the cluster.
+# The upgrade-controller runs each NodeOpUpgrade and NodeConfig as a NodeOp. It requires the
+# nodeop-controller in the cluster.
 upgrade:
   # Install this controller.
   enabled: true

@@ -23,4 +23,5 @@ data:
     end
     return {status = health, message = status.message}
   resource.customizations.health.operator.kairos.io_NodeOp: *health
+  resource.customizations.health.operator.kairos.io_NodeConfig: *health
   resource.customizations.health.build.kairos.io_OSArtifact: *health

@@ -1,5 +1,5 @@
-# Keeps NodeOps and NodeOpUpgrades to the namespace kairos-operations and to images of one registry,
-# to Secrets whose names start with nodeop-, and this namespace to their Pods.
+# Keeps NodeOps, NodeOpUpgrades and NodeConfigs to the namespace kairos-operations and to images of
+# one registry, to Secrets whose names start with nodeop-, and this namespace to their Pods.
 # Change the namespace and the registry to yours.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -12,7 +12,7 @@ spec:
     - apiGroups: [operator.kairos.io]
       apiVersions: [v1alpha1]
       operations: [CREATE, UPDATE]
-      resources: [nodeops, nodeopupgrades]
+      resources: [nodeops, nodeopupgrades, nodeconfigs]
   # Other updates must pass, such as the removal of a finalizer from an object that is older than
   # this policy. Annotations count, because they can start another attempt.
   matchConditions:
@@ -31,7 +31,8 @@ spec:
     expression: >-
       object.spec.?env.orValue([]).map(item, item.?valueFrom.?secretKeyRef.?name.orValue('')) +
       object.spec.?envFrom.orValue([]).map(item, item.?secretRef.?name.orValue('')) +
-      object.spec.?volumes.orValue([]).map(item, item.?secret.?secretName.orValue(''))
+      object.spec.?volumes.orValue([]).map(item, item.?secret.?secretName.orValue('')) +
+      [object.spec.?cloudConfigRef.?name.orValue('')]
   # The NodeOp of rollbackOnFailure runs the node agent from the operator's own image.
   - name: isAutomaticRollback
     expression: >-
@@ -40,12 +41,22 @@ spec:
       variables.images.all(image, image == '' || image == object.spec.advanced.agentImage) &&
       [object.spec.?command.orValue([]), object.spec.?preflight.?command.orValue([]), object.spec.?verify.?command.orValue([])].all(
         command, size(command) >= 2 && command[0] == '/node-agent' && command[1] == 'rollback')
+  # A NodeConfig and its NodeOp name no image, because they run the operator's own node agent. The
+  # nodeop-controller annotates that NodeOp.
+  - name: isNodeConfig
+    expression: >-
+      request.resource.resource == 'nodeconfigs' ||
+      (request.userInfo.username == 'system:serviceaccount:kairos-operator:upgrade-controller' ||
+        (request.operation == 'UPDATE' && object.spec == oldObject.spec)) &&
+      !object.spec.?verify.hasValue() &&
+      [object.spec.?command.orValue([]), object.spec.?preflight.?command.orValue([])].all(
+        command, size(command) >= 2 && command[0] == '/node-agent' && command[1] == 'node-config')
   validations:
   - expression: variables.secrets.all(name, name == '' || name.startsWith('nodeop-'))
     message: use only Secrets whose names start with nodeop-
   - expression: object.metadata.namespace == 'kairos-operations'
     message: create operations on nodes in the namespace kairos-operations
-  - expression: object.spec.?image.hasValue()
+  - expression: object.spec.?image.hasValue() || variables.isNodeConfig
     message: name the image in spec.image
   - expression: variables.images.all(image, image == '' || image.startsWith(variables.registry)) || variables.isAutomaticRollback
     messageExpression: "'use images of ' + variables.registry"

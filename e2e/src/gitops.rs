@@ -46,6 +46,11 @@ impl Table {
         Self::new("operations", &["nodeopupgrade", "nodeop"])
     }
 
+    /// Returns the rows for NodeConfigs.
+    pub fn for_node_configs() -> Self {
+        Self::new("operations", &["nodeconfig"])
+    }
+
     /// Returns the rows for OSArtifacts.
     pub fn for_builds() -> Self {
         Self::new("builds", &["osartifact"])

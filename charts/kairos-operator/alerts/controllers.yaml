@@ -12,6 +12,8 @@ groups:
       count by (cluster) (
         max by (cluster, node) (
           last_over_time(kairos_upgrade_node_since_timestamp_seconds{phase="Running", step!="Waiting"}[10m])
+          or last_over_time(kairos_nodeop_node_since_timestamp_seconds{phase="Running", step!="Waiting"}[10m])
+          and on (cluster, resource_namespace, name) last_over_time(kairos_nodeconfig_info[10m])
         )
       )
       or 0 * max by (cluster) (kairos_build_info)
@@ -41,8 +43,8 @@ groups:
     annotations:
       summary: A cluster has fallen silent while it was upgrading nodes
       description: >-
-        Prometheus has had no metrics from {{ or $labels.cluster "the cluster" }} for half an hour. The upgrade may have
-        cut off the site, so pause it in other clusters.
+        Prometheus has had no metrics from {{ or $labels.cluster "the cluster" }} for half an hour. An upgrade or a
+        NodeConfig may have cut off the site, so pause it in other clusters.
       runbook_url: docs/troubleshooting.md#kairosclustersilent
   # The last line leaves a silent cluster to the alerts above.
   - alert: KairosControllerDown
@@ -142,6 +144,8 @@ groups:
         unless on (cluster, resource_namespace, name) kairos_nodeop_info{state!="Blocked"}
         or last_over_time(kairos_upgrade_info{state="Blocked"}[5m])
         unless on (cluster, resource_namespace, name) kairos_upgrade_info{state!="Blocked"}
+        or last_over_time(kairos_nodeconfig_info{state="Blocked"}[5m])
+        unless on (cluster, resource_namespace, name) kairos_nodeconfig_info{state!="Blocked"}
         or last_over_time(kairos_nodeop_info{reason="BeforeFirstNode"}[5m])
         and on (cluster, resource_namespace, name, reason) last_over_time(kairos_nodeop_info[5m] offset 30m)
       )

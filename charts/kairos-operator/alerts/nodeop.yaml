@@ -5,7 +5,8 @@
 groups:
 - name: kairos-operator-nodeop
   rules:
-  # KairosUpgradeFailed covers the NodeOps of upgrades.
+  # KairosUpgradeFailed covers the NodeOps of upgrades. A NodeConfig has the name of its NodeOp, and
+  # also fails if that NodeOp is deleted.
   - alert: KairosOperationFailed
     expr: >-
       max by (cluster, resource_namespace, name, node, reason) (
@@ -15,6 +16,8 @@ groups:
       max by (cluster, resource_namespace, name, reason) (
         last_over_time(kairos_nodeop_info{phase="Failed", upgrade=""}[5m])
       )
+      or on (cluster, resource_namespace, name)
+      max by (cluster, resource_namespace, name, reason) (last_over_time(kairos_nodeconfig_info{state="Failed"}[5m]))
     labels:
       severity: warning
     annotations:

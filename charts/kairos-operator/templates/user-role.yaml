@@ -8,7 +8,7 @@ metadata:
     {{- include "kairos-operator.labels" (dict "root" $ "name" "kubectl-kairos") | nindent 4 }}
 rules:
 - apiGroups: [operator.kairos.io]
-  resources: [nodeops, nodeopupgrades]
+  resources: [nodeops, nodeopupgrades, nodeconfigs]
   verbs: [create, delete, get, list, patch, watch]
 - apiGroups: [build.kairos.io]
   resources: [osartifacts]
@@ -30,7 +30,8 @@ rules:
   verbs: [create, get]
 - apiGroups: [""]
   resources: [secrets]
-  verbs: [create]
+  # delete, list, patch: `configure` applies its Secret, and deletes its old ones.
+  verbs: [create, delete, list, patch]
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list, patch]

@@ -24,10 +24,11 @@ use crate::workspace::Workspace;
 const DIRECTORY_VARIABLE: &str = "KAIROS_E2E_REQUESTS";
 
 /// Permissions that appear in no request, because the API server checks them internally.
-const CHECKED_BY_THE_API_SERVER: [&str; 1] = [
+const CHECKED_BY_THE_API_SERVER: [&str; 2] = [
     // Checked by the admission plugin OwnerReferencesPermissionEnforcement, which kwok_nodeop
     // enables.
     "upgrade-controller update nodeopupgrades/finalizers.operator.kairos.io",
+    "upgrade-controller update nodeconfigs/finalizers.operator.kairos.io",
 ];
 
 /// A request that the shared runtime makes for any controller that repeats an Event. One controller

@@ -2,6 +2,7 @@
 //! allows, and its denial messages.
 
 use api_types::names::{ANNOTATION_RETRY_NODES, FINALIZER_NODEOP};
+use api_types::nodeconfig::NodeConfig;
 use api_types::nodeop::NodeOp;
 use e2e::cluster::Cluster;
 use e2e::objects;
@@ -11,6 +12,7 @@ use kube::Api;
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use serde_json::{Value, json};
+use upgrade_controller::node_config;
 use upgrade_controller::objects::node_op::rollback_node_op;
 
 const POLICY: &str = include_str!("../../../../deploy/policies/admission-policy.yaml");
@@ -193,6 +195,52 @@ async fn recommended_policy_restricts_operations() {
     assert_eq!(elsewhere, Ok(()));
     command_reads_only_its_secrets(&cluster, ours).await;
     only_controller_rolls_back_with_its_image(&cluster, ours, registry).await;
+    node_config_is_confined(&cluster, place).await;
+}
+
+/// The NodeOp of a NodeConfig names no image, which must help nobody else.
+async fn node_config_is_confined(cluster: &Cluster, place: &str) {
+    let config = |spec: Value| {
+        json!({
+            "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeConfig",
+            "metadata": {"name": "tuning"}, "spec": spec,
+        })
+    };
+    let inline = config(json!({"cloudConfig": "name: tuning"}));
+    let secret = |name: &str| config(json!({"cloudConfigRef": {"name": name}}));
+    for (namespace, manifest, denial) in [
+        ("default", inline.clone(), place),
+        (OPERATIONS, secret("registry"), "start with nodeop-"),
+    ] {
+        let why = create(cluster, ADMIN, namespace, manifest)
+            .await
+            .unwrap_err();
+        assert!(why.contains(denial), "{why}");
+    }
+    for mut manifest in [inline, secret("nodeop-tuning")] {
+        let created = create(cluster, ADMIN, OPERATIONS, manifest.clone()).await;
+        assert_eq!(created, Ok(()));
+        manifest["metadata"] = json!({"name": "tuning", "namespace": OPERATIONS, "uid": "1"});
+        let config: NodeConfig = serde_json::from_value(manifest).unwrap();
+        let source = config.spec.source().unwrap();
+        let own = json!(node_config::node_op::node_op(&config, source));
+        let created = create(cluster, UPGRADE_CONTROLLER, OPERATIONS, own.clone()).await;
+        assert_eq!(created, Ok(()));
+        let shell = json!({"command": ["sh", "-c", "true"]});
+        for (user, change) in [
+            (ADMIN, json!({})),
+            (UPGRADE_CONTROLLER, json!({"image": "busybox"})),
+            (UPGRADE_CONTROLLER, shell.clone()),
+            (UPGRADE_CONTROLLER, json!({"preflight": shell})),
+            (UPGRADE_CONTROLLER, json!({"verify": shell})),
+        ] {
+            let mut changed = own.clone();
+            json_patch::merge(&mut changed["spec"], &change);
+            let created = create(cluster, user, OPERATIONS, changed).await;
+            let is_denied = created.as_ref().is_err_and(|why| why.contains("Policy"));
+            assert!(is_denied, "{user}, {change}: {created:?}");
+        }
+    }
 }
 
 /// The operator's own image is in a different registry from the one that the policy allows.

@@ -1,6 +1,6 @@
 //! Compares what a test wrote with what the API server stored.
 
-use api_types::{NodeOp, NodeOpUpgrade, OSArtifact};
+use api_types::{NodeConfig, NodeOp, NodeOpUpgrade, OSArtifact};
 use serde_json::Value;
 
 /// Checks that the API server kept every written value, and that our types lose none of them.
@@ -11,6 +11,7 @@ pub(crate) fn kept(kind: &str, wanted: &Value, object: &Value) -> Result<(), Str
     let typed = match kind {
         "NodeOp" => round_trip::<NodeOp>(object),
         "NodeOpUpgrade" => round_trip::<NodeOpUpgrade>(object),
+        "NodeConfig" => round_trip::<NodeConfig>(object),
         _ => round_trip::<OSArtifact>(object),
     }?;
     missing(object, &typed, "").map_or(Ok(()), |path| Err(format!("{path} is lost by our types")))

@@ -13,7 +13,7 @@ use super::compare::{kept, merge};
 use super::server::{Mode, cluster, create, resource};
 
 /// Kind and cases of each table.
-const TABLES: [(&str, &str); 3] = [
+const TABLES: [(&str, &str); 4] = [
     ("NodeOp", include_str!("../../data/schema/nodeop.yaml")),
     (
         "NodeOpUpgrade",
@@ -23,7 +23,14 @@ const TABLES: [(&str, &str); 3] = [
         "OSArtifact",
         include_str!("../../data/schema/osartifact.yaml"),
     ),
+    (
+        "NodeConfig",
+        include_str!("../../data/schema/nodeconfig.yaml"),
+    ),
 ];
+
+/// The rejection whose case is too large for a table.
+const TOO_LARGE: &str = "cloudConfig exceeds 64 KiB";
 
 /// One case of a table. `data/schema/README.md` explains the fields.
 #[derive(Deserialize)]
@@ -49,6 +56,7 @@ fn every_rule_message_has_case() {
         let rejections: Vec<String> = cases(table)
             .into_iter()
             .filter_map(|case| case.rejected)
+            .chain([TOO_LARGE.to_owned()])
             .collect();
         let mut messages = BTreeSet::new();
         collect_messages(&serde_json::to_value(crd).unwrap(), &mut messages);
@@ -168,6 +176,23 @@ async fn run(
         }
         (Err(error), Some(text)) => Err(format!("was rejected without {text:?}: {error}")),
         (Err(error), None) => Err(format!("was rejected: {error}")),
+    }
+}
+
+/// The limit counts bytes, because the text becomes an environment variable.
+#[tokio::test]
+async fn inline_cloud_config_has_byte_limit() {
+    let client = cluster().await.client().unwrap();
+    let fits = "é".repeat(api_types::nodeconfig::MAX_INLINE_BYTES / 2);
+    for (text, is_accepted) in [(format!("{fits}x"), false), (fits, true)] {
+        let manifest = json!({
+            "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeConfig",
+            "metadata": {"name": "large"}, "spec": {"cloudConfig": text},
+        });
+        match create(&client, "default", &manifest, Mode::DryRun).await {
+            Ok(_) => assert!(is_accepted),
+            Err(error) => assert!(!is_accepted && error.to_string().contains(TOO_LARGE)),
+        }
     }
 }
 

@@ -326,7 +326,8 @@ pub(super) fn uninstall_step(text: &str) -> String {
 }
 
 /// Objects that remain when the chart is uninstalled.
-pub(crate) const CRDS: [&str; 3] = [
+pub(crate) const CRDS: [&str; 4] = [
+    "CustomResourceDefinition /nodeconfigs.operator.kairos.io",
     "CustomResourceDefinition /nodeops.operator.kairos.io",
     "CustomResourceDefinition /nodeopupgrades.operator.kairos.io",
     "CustomResourceDefinition /osartifacts.build.kairos.io",

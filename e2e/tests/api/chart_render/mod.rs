@@ -255,7 +255,7 @@ fn crds_are_rendered_unchanged_and_kept() {
         assert_eq!(annotations["helm.sh/resource-policy"], "keep");
         found += 1;
     }
-    assert_eq!(found, 3);
+    assert_eq!(found, 4);
 }
 
 #[test]

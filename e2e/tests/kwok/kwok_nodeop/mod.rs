@@ -7,6 +7,7 @@ mod commands;
 mod control_plane;
 mod gitops;
 mod losses;
+mod node_config;
 mod nodes;
 mod plugin;
 mod rollout;

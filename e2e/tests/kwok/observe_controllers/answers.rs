@@ -34,8 +34,9 @@ const ANSWERS: &[(&str, &str, &str, &[&str])] = &[
     ("upgrade", "Nodes pending", "Value", &["1"]),
     ("nodeop", "NodeOps", "NodeOp|Of upgrade|State", &[
         "broken||Failed", "done|done|Completed", "failed|failed|Failed", "restart||Completed",
-        "running|running|Running", "waiting|waiting|Waiting",
+        "running|running|Running", "tuning||Blocked", "waiting|waiting|Waiting",
     ]),
+    ("nodeop", "NodeConfigs", "NodeConfig|State|Reason", &["tuning|Blocked|NoMatchingNodes"]),
     ("nodeop", "Failed nodes", "NodeOp|Node", &["broken|worker-1", "failed|worker-2"]),
     ("labeller", "Nodes", "Node|Status|Booted|Release|Kubernetes", &[
         "worker-0|Ready|active|v3.6.0|v1.36.3",

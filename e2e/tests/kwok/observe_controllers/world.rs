@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use api_types::names::{LABEL_REBOOT, VALUE_TRUE};
+use api_types::nodeconfig::NodeConfig;
 use api_types::nodeop::NodeOp;
 use api_types::nodeopupgrade::NodeOpUpgrade;
 use api_types::osartifact::OSArtifact;
@@ -129,7 +130,8 @@ impl World {
 
     /// Creates work of every kind. Nodes are labeled, images are built, one command succeeds and
     /// one fails. Of four upgrades, one completes on worker-0, one waits for its window on
-    /// worker-1, one falls back on worker-2, and one still waits for the reboot of worker-3.
+    /// worker-1, one falls back on worker-2, and one still waits for the reboot of worker-3. A
+    /// NodeConfig selects no node.
     pub(crate) async fn work(&self) {
         for index in 0..NODES {
             self.join(&format!("worker-{index}")).await;
@@ -236,6 +238,9 @@ impl World {
             let upgrade = json!({"metadata": {"name": name}, "spec": spec});
             self.create::<NodeOpUpgrade>(upgrade).await;
         }
+        let spec = json!({"cloudConfig": "name: tuning", "nodeSelector": one(NODES)});
+        let config = json!({"metadata": {"name": "tuning"}, "spec": spec});
+        self.create::<NodeConfig>(config).await;
         for name in ["done", "failed"] {
             self.has_phase::<NodeOpUpgrade>(name, &["Completed", "Failed"])
                 .await;

@@ -238,6 +238,20 @@ async fn upgrade_completes_among_hostile_objects() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn node_config_completes_among_hostile_objects() {
+    let create = |store: &mut Objects| {
+        let spec = json!({"cloudConfigRef": {"name": "tuning"}, "concurrency": 2});
+        let config = object("operator.kairos.io/v1alpha1", "NodeConfig", &spec);
+        store::create(store, &format!("{OPERATIONS}/nodeconfigs"), config)
+    };
+    let success = ("/status/phase", "Completed");
+    let args = upgrade_controller::args::Args::parse_from(["test"]);
+    let controller =
+        async |runtime| upgrade_controller::controller::run(runtime, args.clone()).await;
+    check(&Case { create, success }, controller).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn build_completes_among_hostile_objects() {
     let create = |store: &mut Objects| {
         let container = json!({"name": "upload", "image": "upload"});

@@ -35,8 +35,8 @@ tests:
       exp_annotations:
         summary: A cluster has fallen silent while it was upgrading nodes
         description: >-
-          Prometheus has had no metrics from upgrading for half an hour. The upgrade may have cut off the site, so
-          pause it in other clusters.
+          Prometheus has had no metrics from upgrading for half an hour. An upgrade or a NodeConfig may have cut
+          off the site, so pause it in other clusters.
         runbook_url: docs/troubleshooting.md#kairosclustersilent
   - {eval_time: 70m, alertname: KairosControllerDown}
   - {eval_time: 33h, alertname: KairosClusterSilent, exp_alerts: *cluster-silent}
@@ -378,3 +378,22 @@ tests:
         summary: An operation needs an administrator
         description: default/a of site has been blocked for half an hour with the reason HealthCheck.
         runbook_url: docs/troubleshooting.md#kairosrolloutblocked
+- name: a NodeConfig cannot create its NodeOp, and another one cuts off its site
+  interval: 1m
+  input_series:
+  - series: 'kairos_nodeconfig_info{cluster="site",resource_namespace="default",name="a",state="Blocked",reason="NodeOpNameTaken"}'
+    values: '1x70'
+  - {series: 'kairos_build_info{cluster="upgrading",controller="upgrade-controller"}', values: '1x30'}
+  - {series: 'kairos_nodeconfig_info{cluster="upgrading",resource_namespace="default",name="b",state="Running"}', values: '1x30'}
+  - series: 'kairos_nodeop_node_since_timestamp_seconds{cluster="upgrading",resource_namespace="default",name="b",node="a",phase="Running",step="Rebooting"}'
+    values: '_x29 1740x1'
+  alert_rule_test:
+  - eval_time: 35m
+    alertname: KairosRolloutBlocked
+    exp_alerts:
+    - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: a, reason: NodeOpNameTaken}
+      exp_annotations:
+        summary: An operation needs an administrator
+        description: default/a of site has been blocked for half an hour with the reason NodeOpNameTaken.
+        runbook_url: docs/troubleshooting.md#kairosrolloutblocked
+  - {eval_time: 70m, alertname: KairosClusterSilentDuringUpgrade, exp_alerts: *during-upgrade}

@@ -26,7 +26,8 @@ tests:
   - eval_time: 11m
     alertname: KairosOperationFailed
     exp_alerts: &operation-failed
-    - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: a, node: worker-1, reason: CommandFailed}
+    - &node-failed
+      exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: a, node: worker-1, reason: CommandFailed}
       exp_annotations:
         summary: An operation has failed
         description: >-
@@ -42,6 +43,27 @@ tests:
   - {eval_time: 33m, alertname: KairosOperationFailed, exp_alerts: *operation-failed}
   - {eval_time: 10h, alertname: KairosOperationFailed, exp_alerts: *operation-failed}
   - {eval_time: 11h, alertname: KairosOperationFailed}
+- name: a failed NodeConfig alerts once, with or without its NodeOp
+  interval: 1m
+  input_series:
+  - series: 'kairos_nodeop_node_since_timestamp_seconds{cluster="site",resource_namespace="default",name="a",node="worker-1",reason="CommandFailed",phase="Failed"}'
+    values: '600x10'
+  - series: 'kairos_nodeconfig_info{cluster="site",resource_namespace="default",name="a",reason="CommandFailed",state="Failed"}'
+    values: '1x10'
+  - series: 'kairos_nodeconfig_info{cluster="site",resource_namespace="default",name="b",reason="NodeOpDeleted",state="Failed"}'
+    values: '1x10'
+  - series: 'kairos_nodeconfig_info{cluster="site",resource_namespace="default",name="c",reason="Completed",state="Completed"}'
+    values: '1x10'
+  alert_rule_test:
+  - eval_time: 5m
+    alertname: KairosOperationFailed
+    exp_alerts:
+    - *node-failed
+    - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: b, reason: NodeOpDeleted}
+      exp_annotations:
+        summary: An operation has failed
+        description: The NodeOp default/b of site has failed with the reason NodeOpDeleted. Its status says what to do.
+        runbook_url: docs/troubleshooting.md#kairosoperationfailed
 - name: one node does not come back, and others come back one after the other
   interval: 1m
   input_series:
