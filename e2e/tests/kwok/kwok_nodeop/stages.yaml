@@ -134,6 +134,10 @@ spec:
     statusTemplate: |
       {{ $now := Now }}
       phase: Succeeded
+      {{ range .spec.initContainers }}{{ if eq .name "watchdog" }}
+      initContainerStatuses:
+      - {name: watchdog, image: {{ .image | Quote }}, imageID: "", ready: false, restartCount: 0, state: {terminated: {exitCode: 0, reason: Completed, startedAt: {{ $now | Quote }}, finishedAt: {{ $now | Quote }}}}}
+      {{ end }}{{ end }}
       containerStatuses:
       {{ range .spec.containers }}
       - {name: {{ .name | Quote }}, image: {{ .image | Quote }}, imageID: "", ready: false, restartCount: 0, state: {terminated: {exitCode: 0, reason: Completed, startedAt: {{ $now | Quote }}, finishedAt: {{ $now | Quote }}}}}
