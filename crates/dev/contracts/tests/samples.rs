@@ -11,7 +11,7 @@ use api_types::agent::{
 };
 use api_types::finished::Finished;
 use api_types::next_boot::NextBoot;
-use api_types::{NodeOpStatus, NodeOpUpgradeStatus, OSArtifactStatus};
+use api_types::{NodeConfigStatus, NodeOpStatus, NodeOpUpgradeStatus, OSArtifactStatus};
 use contracts::samples;
 use ring::digest::{Context, SHA256};
 use serde_json::json;
@@ -46,6 +46,11 @@ fn samples_of_node_op_status_survive() {
 #[test]
 fn samples_of_upgrade_status_survive() {
     samples::check_open::<NodeOpUpgradeStatus>("nodeopupgrade-status");
+}
+
+#[test]
+fn samples_of_node_config_status_survive() {
+    samples::check_open::<NodeConfigStatus>("nodeconfig-status");
 }
 
 #[test]
