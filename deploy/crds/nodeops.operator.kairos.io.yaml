@@ -160,7 +160,7 @@ spec:
          description: Options for evicting Pods from the node before the command runs. If the node reboots, Pods that fit no other node may restart in place instead.
          properties:
           deleteEmptyDirData:
-           description: "Also evict Pods with emptyDir volumes, whose data is lost. If false, they keep their data and restart in place on a node that reboots; any other node fails before anything is changed. If not set: false, unless the NodeOp is a rollback, belongs to an upgrade, or has the annotation operator.kairos.io/drain-defaults: upgrade."
+           description: "Also evict Pods with emptyDir volumes, whose data is lost. If false, they keep their data and restart in place on a node that reboots; any other node fails before anything is changed. If not set: false, unless the NodeOp is a rollback, belongs to an upgrade or a NodeConfig, or has the annotation operator.kairos.io/drain-defaults: upgrade."
            type: boolean
           enabled:
            default: false
@@ -834,6 +834,9 @@ spec:
          x-kubernetes-list-map-keys:
           - type
          x-kubernetes-list-type: map
+        contentHash:
+         description: "Only for a NodeConfig: the first 16 digits of the SHA-256 of the cloud config that all nodes get. Set by the first preflight that passes."
+         type: string
         current:
          description: The nodes in progress, as one line that is truncated if there are many.
          type: string

@@ -161,7 +161,7 @@ spec:
            type: boolean
           enabled:
            default: true
-           description: Evict the node's Pods before the upgrade. Defaults to true.
+           description: Evict the node's Pods before it is changed. Defaults to true.
            type: boolean
           force:
            default: false

@@ -18,8 +18,8 @@ rules:
   resources: [nodeops/status]
   verbs: [patch]
 - apiGroups: [operator.kairos.io]
-  resources: [nodeopupgrades]
-  # The NodeOp of an upgrade obeys its pause and deletion, and takes over its earlier results.
+  resources: [nodeopupgrades, nodeconfigs]
+  # A NodeOp obeys the pause and the deletion of its owner, and takes over its earlier results.
   verbs: [get]
 - apiGroups: [""]
   resources: [nodes]

@@ -15,16 +15,19 @@ rules:
   # patch: an annotation records the end of an upgrade, so that it stays finished after a restore.
   verbs: [get, list, watch, patch]
 - apiGroups: [operator.kairos.io]
-  resources: [nodeopupgrades/status]
+  resources: [nodeconfigs]
+  verbs: [get, list, watch]
+- apiGroups: [operator.kairos.io]
+  resources: [nodeopupgrades/status, nodeconfigs/status]
   verbs: [patch]
 - apiGroups: [operator.kairos.io]
   # The admission plugin OwnerReferencesPermissionEnforcement requires this permission, because the
   # NodeOp blocks the deletion of its owner.
-  resources: [nodeopupgrades/finalizers]
+  resources: [nodeopupgrades/finalizers, nodeconfigs/finalizers]
   verbs: [update]
 - apiGroups: [operator.kairos.io]
   resources: [nodeops]
-  # patch, delete: an edit of the NodeOpUpgrade updates or replaces its NodeOp.
+  # patch, delete: an edit of its owner updates or replaces a NodeOp.
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [events.k8s.io]
   resources: [events]
