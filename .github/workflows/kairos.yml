@@ -43,6 +43,7 @@ jobs:
         - {test: vm_files, firmware: bios, kubernetes: kubelet}
         - {test: vm_interrupted, firmware: bios, kubernetes: kubelet}
         - {test: vm_configuration, firmware: bios, kubernetes: kubelet}
+        - {test: vm_guarded_nodeop, firmware: bios, kubernetes: kubelet}
         - {test: vm_hangs, firmware: bios, kubernetes: kubelet}
         - {test: vm_trusted_boot, firmware: uefi, kubernetes: kubelet}
     runs-on: ubuntu-24.04

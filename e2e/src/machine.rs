@@ -59,6 +59,8 @@ pub struct Fixture {
     /// The time of each step so far.
     pub times: Times,
     workstation: Workstation,
+    system: System,
+    images: Store,
     // Fields are dropped in order, so this is dropped last. With k0s and k3s, this cluster provides
     // only the registry and the network.
     _cluster: Arc<Cluster>,
@@ -123,6 +125,8 @@ impl Fixture {
             controllers,
             times,
             workstation,
+            system,
+            images: nodes.images().clone(),
             _cluster: cluster,
         };
         match fixture.distribution {
@@ -139,6 +143,19 @@ impl Fixture {
             None => version.to_owned(),
             Some(release) => format!("{version}-{}{}", release.name, release.version),
         }
+    }
+
+    /// Builds a system extension with these scripts, and returns a URL from which the machine can
+    /// download it.
+    pub fn publish_extension(
+        &self,
+        name: &str,
+        scripts: &[(&str, &str)],
+    ) -> anyhow::Result<String> {
+        let image = block_in_place(|| self.system.extension(name, scripts))?;
+        let digest = self.images.put_file(&image)?;
+        let registry = versions::REGISTRY;
+        Ok(format!("http://{registry}/v2/extensions/blobs/{digest}"))
     }
 
     /// Waits until the node labeller has recognized the machine.

@@ -5,6 +5,7 @@
 mod authority;
 mod config;
 mod disk;
+mod extension;
 mod history;
 pub(crate) mod k0s;
 mod machine;

@@ -53,6 +53,7 @@ mod nodes {
 mod vm {
     mod vm_configuration;
     mod vm_files;
+    mod vm_guarded_nodeop;
     mod vm_hangs;
     mod vm_interrupted;
     mod vm_rollback;

@@ -122,6 +122,13 @@ impl Store {
         Ok(digest(manifest))
     }
 
+    /// Stores any file as a blob, which every repository then serves. Returns its digest.
+    pub fn put_file(&self, content: &[u8]) -> anyhow::Result<String> {
+        let path = self.directory.join("blobs").join(hex_digest(content));
+        replace(&path, content).with_context(|| format!("failed to write {}", path.display()))?;
+        Ok(digest(content))
+    }
+
     /// Removes all images of `host`, as if its registry had failed.
     pub fn forget(&self, host: &str) -> anyhow::Result<()> {
         anyhow::ensure!(is_safe(host), "{host} is not a host name");

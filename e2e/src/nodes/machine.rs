@@ -20,11 +20,11 @@ use tokio::time::timeout;
 
 use super::config::NodeConfig;
 use super::disk::run_script;
-use super::k0s;
 use super::network::{self, ALL_PODS, Cable, GATEWAY, MACHINE_GATEWAY, MACHINE_LINK, MAX_NODES};
 use super::spec::NodeSpec;
 use super::start::{ControlPlane, fresh_uuid, registry_address};
 use super::trusted_boot::{self, Signing, TrustedBoot};
+use super::{extension, k0s};
 use crate::assets::{self, K0S, K3S, Release, Tool, root_file_system};
 use crate::command::{Run as _, RunAsync as _};
 use crate::dumps::dump_directory;
@@ -42,7 +42,8 @@ const K0S_UNIT: &str = include_str!("../../assets/machine/k0scontroller.service"
 const K3S_UNIT: &str = include_str!("../../assets/machine/k3s.service");
 
 /// Debian packages that make and start a machine.
-const PACKAGES: [&str; 8] = [
+const PACKAGES: [&str; 9] = [
+    "cryptsetup-bin",
     "e2fsprogs",
     "gdisk",
     "mtools",
@@ -316,6 +317,14 @@ impl System {
         let layer = trusted_boot.layer(signing);
         fs::write(self.root.join(RELEASE_FILE), own)?;
         layer?.file(RELEASE_FILE, 0o644, release.as_bytes())
+    }
+
+    /// Returns a system extension with these scripts, given as paths and contents (blocking). With
+    /// Trusted Boot, the key of the installed system signs it.
+    pub fn extension(&self, name: &str, scripts: &[(&str, &str)]) -> anyhow::Result<Vec<u8>> {
+        let key = self.trusted_boot.as_ref().map(TrustedBoot::installed_key);
+        extension::build(name, scripts, key)
+            .with_context(|| format!("failed to build the extension {name}"))
     }
 
     /// Makes the disk, and returns the QEMU options with which the machine boots.

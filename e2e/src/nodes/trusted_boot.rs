@@ -136,6 +136,11 @@ impl TrustedBoot {
         self.run(&["medium", "signed", Signing::INSTALLED.key, cloud_config])
     }
 
+    /// Returns the path of the key that the firmware trusts, without `.key` or `.pem`.
+    pub(super) fn installed_key(&self) -> PathBuf {
+        self.directory.join(Signing::INSTALLED.key)
+    }
+
     /// Returns the process that emulates the TPM.
     pub(super) fn tpm(&self) -> Process {
         let directory = self.directory.display();

@@ -21,9 +21,9 @@ const NODES: [&str; 3] = ["control-1", "worker-1", "worker-2"];
 
 /// An example from `deploy`.
 const EXAMPLE: &str = include_str!("../../../deploy/examples/nodeop.yaml");
-/// The recipe that rolls out a cloud config.
-const CLOUD_CONFIG: &str = include_str!("../../../deploy/examples/configuration/nodeop.yaml");
-/// Reports any list as `kairos-agent run-stage` reports an error. `vm_configuration` runs that.
+/// A user's own NodeOp that rolls out a cloud config.
+const CLOUD_CONFIG: &str = include_str!("../data/configuration/nodeop.yaml");
+/// Reports any list as `kairos-agent run-stage` reports an error. `vm_guarded_nodeop` runs that.
 const PARSER: &str = r#"#!/bin/sh
 date "+  debug output that differs in each run: %N"
 ! grep -qF [ || printf "Some errors found\n  line 2: cannot unmarshal !!seq into string\n""#;

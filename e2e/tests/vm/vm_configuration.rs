@@ -1,154 +1,256 @@
-//! Changes the configuration of a virtual machine with the NodeOp of docs/configuration.md. The
-//! machine undoes the changes with which it does not join. Only `cargo xtask test vm` runs it.
+//! Edits a NodeConfig for a virtual machine, with GRUB and with Trusted Boot. One machine serves
+//! all cases, and each result is printed as it ends. Only `cargo xtask test vm` runs it.
 
 use std::time::Duration;
 
-use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus};
-use e2e::images::BUSYBOX;
+use api_types::nodeconfig::NodeConfig;
+use api_types::nodeop::{NodeOp, NodeStatus};
 use e2e::machine::{Fixture, NODE};
-use e2e::nodes::BootMode;
-use e2e::{objects, progress, wait};
-use k8s_openapi::api::core::v1::Secret;
+use e2e::nodes::{BootMode, Distribution};
+use e2e::{progress, wait};
 use kube::Api;
+use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
-const RECIPE: &str = include_str!("../../../deploy/examples/configuration/nodeop.yaml");
+const NAME: &str = "tuning";
 const TIMEOUT: Duration = Duration::from_mins(50);
-const TARGET: &str = "/oem/91_operator.yaml";
-/// The settings of both network cards. The machine can reach the API server through either.
-const NETWORK: &str = "/etc/systemd/network/10-*.network";
-const SETTING: &str = "/etc/rancher/k3s/config.yaml.d/90-operator.yaml";
-/// Valid YAML, which still makes Kairos skip all of /oem.
-const INVALID: &str = "#cloud-config\nusers:\n- name: admin\n  shell: [/bin/bash]\n";
+/// `fallbackAfterSeconds` where the machine has to wait that long: the minimum. The number of boots
+/// shows if the machine has given up for its own slowness instead.
+const SHORT: u32 = 300;
+/// `fallbackAfterSeconds` where it never passes.
+const LONG: u32 = 900;
+const SETTING: &str = "/etc/rancher/k3s/config.yaml.d/90-pods.yaml";
+const CONTENT: &str = "kubelet-arg+: [max-pods=150]";
+const FAILING_STEP: &str = "Enable a unit that does not exist";
+/// Counts the boots, and gives systemd-sysext more than Kairos' five seconds, which an emulated
+/// machine exceeds.
+const PREPARE: &str = r"
+printf '#cloud-config\nstages: {initramfs: [{commands: [echo >> /usr/local/boots]}]}\n' \
+    > /oem/80_boots.yaml
+mkdir -p /etc/systemd/system/systemd-sysext.service.d
+printf '[Unit]\nJobRunningTimeoutSec=120\n[Service]\nTimeoutStartSec=120\n' \
+    > /etc/systemd/system/systemd-sysext.service.d/slow.conf";
+/// Prints what explains an unexpected result.
+const DIAGNOSIS: &str = "
+ls -lR /oem /run/extensions /var/lib/kairos/extensions /run/immucore
+journalctl --boot --no-pager --lines 60 --unit systemd-sysext --unit 'cos-setup-*'
+journalctl --no-pager --lines 80 --unit rollback-watchdog
+true";
 
-/// Returns a cloud config with one step.
-pub(crate) fn cloud_config(step: &Value) -> String {
-    format!(
-        "#cloud-config\n{}\n",
-        json!({"stages": {"initramfs": [step]}})
-    )
+/// What an edit leads to.
+#[derive(Debug, PartialEq, Eq)]
+struct Outcome {
+    /// The node's phase, and its cause if it has failed.
+    result: String,
+    boots: usize,
+    /// The content of [`SETTING`].
+    setting: String,
+    /// The output of the extension's command.
+    extension: String,
+    has_drop_in: bool,
 }
 
-/// The steps take an hour, so all of them run before any result is compared.
-#[tokio::test(flavor = "multi_thread")]
-async fn bad_configuration_undoes_itself() {
-    let started = Fixture::start_with("configuration", BootMode::Grub, |_, _| Ok(()));
-    let mut fixture = started.await.unwrap();
-    let files = format!("ls /oem /usr/local/cloud-config | grep -v ^95_; cat {NETWORK}");
-    let before = fixture.machine.run(&files).await.unwrap();
-
-    let rejected = roll_out(&mut fixture, "rejected", INVALID, json!({})).await;
-    let unchecked = json!({"fallbackAfterSeconds": 300, "preflight": null});
-    let invalid = roll_out(
-        &mut fixture,
-        "invalid",
-        "#cloud-config\nusers: [\n",
-        unchecked,
-    )
-    .await;
-    let network = cloud_config(&json!({"commands": [format!("sed -i s/=10/=11/ {NETWORK}")]}));
-    let quick = json!({"fallbackAfterSeconds": 300});
-    let addresses = roll_out(&mut fixture, "addresses", &network, quick).await;
-    let after = fixture.machine.run(&files).await.unwrap();
-
-    let break_oem = format!("printf '{INVALID}' > {TARGET}");
-    fixture.machine.run(&break_oem).await.unwrap();
-    let content = "kubelet-arg+: [max-pods=150]\n";
-    let file = json!({"path": SETTING, "permissions": 0o600, "content": content});
-    let good = cloud_config(&json!({"files": [file]}));
-    let repaired = roll_out(&mut fixture, "repair", &good, json!({})).await;
-    let kept = format!("sleep 30; cat {SETTING}; ls /oem | grep watchdog || true");
-    let kept = fixture.machine.run(&kept).await.unwrap();
-    println!("{}", fixture.times);
-
-    assert_eq!(rejected.reason, Some(NodeReason::PreflightFailed));
-    assert!(rejected.message.unwrap().contains("line 4"));
-    assert_eq!([invalid.cause(), addresses.cause()], [Some("FellBack"); 2]);
-    assert_eq!(after, before);
-    assert_eq!(
-        (repaired.phase, repaired.reason),
-        (NodePhase::Completed, None)
-    );
-    assert_eq!(kept, content);
-}
-
-/// The guide says which parts of a cloud config the reboot tries. Each part adds an address to the
-/// network card, with a file that systemd-networkd reads only when it starts.
-#[tokio::test(flavor = "multi_thread")]
-async fn later_stages_change_network_only_in_next_boot() {
-    const PARTS: [&str; 4] = ["initramfs", "boot", "network", "write_files"];
-    const DROP_INS: &str = "/etc/systemd/network/10-card.network.d";
-    let started = Fixture::start_with("stages", BootMode::Grub, |_, _| Ok(()));
-    let machine = &started.await.unwrap().machine;
-    for (number, part) in (1..).zip(PARTS) {
-        let path = format!("{DROP_INS}/{part}.conf");
-        let content = format!("[Network]\nAddress=192.0.2.{number}/32\n");
-        let config = if part == "write_files" {
-            json!({part: [{"path": path, "permissions": "0644", "content": content}]})
-        } else {
-            let file = json!({"path": path, "permissions": 0o644, "content": content});
-            json!({"stages": {part: [{"files": [file]}]}})
-        };
-        let write = format!("printf '#cloud-config\\n%s\\n' '{config}' > /oem/91_{part}.yaml");
-        let script = format!("mkdir -p {DROP_INS}; chmod 755 {DROP_INS}; {write}");
-        machine.run(&script).await.unwrap();
-    }
-
-    let times = format!(
-        "booted=$(sed -n 's/^btime //p' /proc/stat)
-        for file in {DROP_INS}/*; do
-            echo \"$file was written after $(($(stat -c %Y $file) - booted)) s\"
-        done
-        for unit in systemd-networkd kubelet cos-setup-boot cos-setup-network; do
-            started=$(systemctl show --value -p InactiveExitTimestampMonotonic $unit)
-            echo \"$unit was started after $((started / 1000000)) s\"
-        done"
-    );
-    let addresses = "ip address | grep -o '192.0.2.[0-9]' | sort | xargs";
-    let mut boots = Vec::new();
-    for _ in 0..2 {
-        machine.reboot().await.unwrap();
-        let wait_for_stages = "systemctl is-system-running --wait || true";
-        machine.run(wait_for_stages).await.unwrap();
-        println!("{}", machine.run(&times).await.unwrap());
-        boots.push(machine.run(addresses).await.unwrap());
-    }
-    let all = "192.0.2.1 192.0.2.2 192.0.2.3 192.0.2.4\n";
-    assert_eq!(boots, ["192.0.2.1\n", all]);
-}
-
-/// Runs the recipe with this cloud config and these changes of its spec.
-pub(crate) async fn roll_out(
-    fixture: &mut Fixture,
-    name: &str,
-    config: &str,
-    changes: Value,
-) -> NodeStatus {
-    let client = fixture.machine.client().clone();
-    let secret = json!({"metadata": {"name": name}, "stringData": {"config.yaml": config}});
-    objects::create(
-        &Api::<Secret>::namespaced(client.clone(), "default"),
-        secret,
-    )
-    .await;
-    let mut spec = serde_saphyr::from_str::<Value>(RECIPE).unwrap()["spec"].take();
-    json_patch::merge(&mut spec, &changes);
-    spec["image"] = json!(BUSYBOX);
-    spec["env"][0]["value"] = json!("operator");
-    spec["volumes"][0]["secret"]["secretName"] = json!(name);
-    let api: Api<NodeOp> = Api::namespaced(client, "default");
-    objects::create(&api, json!({"metadata": {"name": name}, "spec": spec})).await;
-    let mut entry = NodeStatus::default();
-    wait::within(TIMEOUT, async || {
-        let status = api.get(name).await.ok().and_then(|node_op| node_op.status);
-        let found = status.and_then(|mut status| status.node_statuses.remove(NODE));
-        if let Some(found) = found.filter(|found| found.message != entry.message) {
-            progress(format!("{name}: {:?} {:?}", found.step, found.message));
-            entry = found;
+impl Outcome {
+    fn completed() -> Self {
+        Self {
+            result: "Completed".to_owned(),
+            boots: 2,
+            setting: CONTENT.to_owned(),
+            extension: "good".to_owned(),
+            has_drop_in: false,
         }
-        entry.is_finished()
+    }
+
+    /// The third boot has the good edit again.
+    fn undone() -> Self {
+        Self {
+            result: "Failed FellBack".to_owned(),
+            boots: 3,
+            ..Self::completed()
+        }
+    }
+}
+
+struct Test {
+    fixture: Fixture,
+    /// A drop-in for the unit that runs the kubelet.
+    drop_in: String,
+    /// The cases with an unexpected outcome. The edits take an hour, so all of them run.
+    failed: Vec<&'static str>,
+}
+
+impl Test {
+    async fn run(&self, script: &str) -> String {
+        let output = self.fixture.machine.run(script).await;
+        output.unwrap_or_else(|error| format!("{error:#}"))
+    }
+
+    /// Applies a cloud config, and returns the node's entry once it has finished.
+    async fn apply(&self, config: &Value, seconds: u32) -> NodeStatus {
+        let client = self.fixture.machine.client();
+        let configs: Api<NodeConfig> = Api::namespaced(client.clone(), "default");
+        let node_ops: Api<NodeOp> = Api::namespaced(client.clone(), "default");
+        let manifest = Patch::Apply(json!({
+            "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeConfig",
+            "metadata": {"name": NAME},
+            "spec": {
+                "cloudConfig": serde_saphyr::to_string(config).unwrap(),
+                "fallbackAfterSeconds": seconds,
+            },
+        }));
+        let params = PatchParams::apply("test");
+        let applied = configs.patch(NAME, &params, &manifest).await.unwrap();
+        // With k3s and k0s, the API server is down during each reboot.
+        let current_entry = async || {
+            let status = configs.get(NAME).await.ok()?.status?;
+            if status.observed_generation != applied.metadata.generation {
+                return None;
+            }
+            let node_op = node_ops.get(&status.node_op_name?).await.ok()?;
+            node_op.status?.node_statuses.remove(NODE)
+        };
+        let mut entry = NodeStatus::default();
+        let has_finished = wait::within(TIMEOUT, async || {
+            if let Some(found) = current_entry().await {
+                if (found.step, &found.message) != (entry.step, &entry.message) {
+                    progress(format!("{:?} {:?}", found.step, found.message));
+                }
+                entry = found;
+            }
+            entry.is_finished()
+        })
+        .await;
+        assert!(has_finished, "{entry:#?}\n{}", self.run(DIAGNOSIS).await);
+        entry
+    }
+
+    /// Runs one case, and returns the node's message.
+    async fn edit(
+        &mut self,
+        case: &'static str,
+        config: &Value,
+        seconds: u32,
+        expected: Outcome,
+    ) -> String {
+        self.run(": > /usr/local/boots").await;
+        let entry = self.apply(config, seconds).await;
+        // After a restore, the late stages may still run.
+        self.run("systemctl is-system-running --wait || true").await;
+        let read = async |command: &str| {
+            let output = self.run(&format!("{command} 2> /dev/null || true")).await;
+            output.trim().to_owned()
+        };
+        let result = format!("{:?} {}", entry.phase, entry.cause().unwrap_or_default());
+        let found = Outcome {
+            result: result.trim().to_owned(),
+            boots: self.run("cat /usr/local/boots").await.lines().count(),
+            setting: read(&format!("cat {SETTING}")).await,
+            extension: read("/usr/bin/tool").await,
+            has_drop_in: !read(&format!("ls {}", self.drop_in)).await.is_empty(),
+        };
+        let message = entry.message.unwrap_or_default();
+        self.fixture.times.end(case);
+        if found == expected {
+            progress(format!("PASSED {case}: {found:?}: {message}"));
+        } else {
+            progress(format!("FAILED {case}: {found:?}: {message}"));
+            println!("expected {expected:?}\n{}", self.run(DIAGNOSIS).await);
+            self.failed.push(case);
+        }
+        message
+    }
+}
+
+/// Returns the steps with which docs/configuration.md installs an extension.
+fn extension_stages(version: &str, url: &str) -> Value {
+    let path = format!("/var/lib/kairos/extensions/tool-{version}.raw");
+    let download = json!({"url": url, "path": path, "permissions": 0o644, "timeout": 120});
+    let link = format!("ln -sf {path} /run/extensions/tool.raw");
+    json!({
+        "network": [{"name": "Download the extension", "downloads": [download]}],
+        "initramfs": [{"name": "Activate the extension", "commands": [link]}],
     })
-    .await;
-    fixture.times.end(name);
-    entry
+}
+
+async fn edits_are_kept_or_undone(log: &str, mode: BootMode) {
+    let fixture = Fixture::start_with(log, mode, |_, _| Ok(())).await.unwrap();
+    fixture.machine.run(PREPARE).await.unwrap();
+    let (unit, binary) = match fixture.distribution {
+        Distribution::Kubelet => ("kubelet", "usr/bin/kubelet"),
+        Distribution::K3s(_) => ("k3s", "usr/bin/k3s"),
+        Distribution::K0s(_) => ("k0scontroller", "usr/bin/k0s"),
+    };
+    let publish = |scripts: &[(&str, &str)]| fixture.publish_extension("tool", scripts).unwrap();
+    let good_url = publish(&[("usr/bin/tool", "#!/bin/sh\necho good\n")]);
+    let bad_url = publish(&[
+        ("usr/bin/tool", "#!/bin/sh\necho bad\n"),
+        (binary, "#!/bin/sh\nexit 1\n"),
+    ]);
+    let mut test = Test {
+        fixture,
+        drop_in: format!("/etc/systemd/system/{unit}.service.d/90-bad.conf"),
+        failed: Vec::new(),
+    };
+
+    let setting = json!({"path": SETTING, "permissions": "0600", "content": CONTENT});
+    let good = json!({"write_files": [setting], "stages": extension_stages("1", &good_url)});
+    let case = "good write_files and extension";
+    test.edit(case, &good, LONG, Outcome::completed()).await;
+
+    // In the first boot, the kubelet has started before this file exists.
+    let content = "[Service]\nExecStart=\nExecStart=/usr/bin/false\n";
+    let drop_in = json!({"path": test.drop_in, "permissions": "0644", "content": content});
+    let mut bad = good.clone();
+    bad["write_files"] = json!([setting, drop_in]);
+    test.edit("bad write_files", &bad, SHORT, Outcome::undone())
+        .await;
+
+    let mut bad = good.clone();
+    bad["stages"]["boot"] = json!([{"name": FAILING_STEP, "systemctl": {"enable": ["none"]}}]);
+    let message = test
+        .edit("failing step", &bad, LONG, Outcome::undone())
+        .await;
+
+    let mut bad = good.clone();
+    bad["stages"] = extension_stages("2", &bad_url);
+    test.edit("bad extension", &bad, SHORT, Outcome::undone())
+        .await;
+
+    // After the bad edits, so that the record of the good edit has to outlast three restores.
+    let other = json!({"path": "/etc/rancher/other", "permissions": "0600", "content": "other"});
+    let dropped = |outcome| Outcome {
+        setting: String::new(),
+        extension: String::new(),
+        ..outcome
+    };
+    let case = "dropped file and extension";
+    let config = json!({"write_files": [other]});
+    test.edit(case, &config, LONG, dropped(Outcome::completed()))
+        .await;
+
+    // Last, because nothing else would repair the machine. The bad boot has no place to be counted.
+    let layout = json!({
+        "environment_file": "/run/cos/cos-layout.env", "environment": {"VOLUMES": ""},
+    });
+    let bad = json!({"write_files": [other], "stages": {"rootfs": [layout]}});
+    let rescued = Outcome {
+        boots: 1,
+        ..dropped(Outcome::undone())
+    };
+    test.edit("lost persistent partition", &bad, SHORT, rescued)
+        .await;
+
+    println!("{}", test.fixture.times);
+    assert_eq!(test.failed, Vec::<&str>::new());
+    assert!(message.contains(FAILING_STEP), "{message}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edits_with_grub() {
+    edits_are_kept_or_undone("configuration", BootMode::Grub).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edits_with_trusted_boot() {
+    edits_are_kept_or_undone("trusted-configuration", BootMode::TrustedBoot).await;
 }

@@ -9,7 +9,7 @@ use e2e::machine::{DOES_NOT_JOIN, Fixture, INSTALLED, LATEST, Upgrade, image};
 use e2e::nodes::{BootMode, Signing, System};
 use serde_json::json;
 
-use crate::vm::vm_configuration::{cloud_config, roll_out};
+use crate::vm::vm_guarded_nodeop::{cloud_config, roll_out};
 use crate::vm::vm_trusted_boot::{PROTECTION, STATE};
 use crate::vm::vm_watchdog::has_failed;
 
