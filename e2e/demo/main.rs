@@ -41,9 +41,7 @@ const BUILT: &str = "kubectl wait osartifact/demo --for condition=Finished --tim
 const ARTIFACT: &str = "kubectl get osartifact demo";
 const DOWNLOAD: &str = "kubectl kairos download demo demo.iso";
 const COMMAND: &str = "kubectl kairos run -- grep VERSION /host/etc/kairos-release";
-const BAD_CONFIGURATION: &str = "e2e/demo/bad-configuration";
-const WATCH_CONFIGURATION: &str =
-    "kubectl get nodeops -l app.kubernetes.io/name=cloud-config -o wide --watch";
+const BAD_CONFIGURATION: &str = "e2e/demo/bad-configuration.yaml";
 const KEEP: &str = "- Keep this cluster running, and use it yourself: cargo xtask demo --keep";
 const NEXT_STEPS: &str = "\
 - Install the operator in your own cluster: docs/install.md
@@ -259,8 +257,8 @@ This cluster runs until you press Ctrl-C. To use it from another terminal:
   {}
 3. Install a release that does not boot, and watch the node fall back by itself:
   {}
-4. Give worker-1 a k3s setting with which its kubelet does not start, and watch it undo itself:
-  kubectl apply -k '{}' && {WATCH_CONFIGURATION}
+4. Roll out a k3s setting with which no kubelet starts, and watch the first worker undo it:
+  kubectl kairos configure tuning -f '{}'
   The watchdog is real, with its timeout shortened from ten minutes. Scripts stand in for Kairos,
   which writes the files of a cloud config, and for k3s, which passes kubelet-arg+ to the kubelet.
   Within five minutes of an upgrade, the node first waits for the watchdog of that upgrade.

@@ -61,6 +61,24 @@ pub async fn kairos_until_failed(
     output
 }
 
+/// Runs `kubectl kairos configure NAME` with a file that has this text, and returns all that it has
+/// printed. Panics unless it ends with this exit code.
+pub async fn configure(
+    cluster: &Cluster,
+    namespace: &str,
+    timeout: Duration,
+    [name, text]: [&str; 2],
+    exit_code: i32,
+) -> String {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, text).unwrap();
+    let args = ["configure", name, "-f", file.path().to_str().unwrap()];
+    let output = run(&cluster.kubeconfig(), namespace, timeout, &args, exit_code).await;
+    let output = output.concat();
+    println!("$ kubectl kairos configure {name}\n{output}");
+    output
+}
+
 async fn run(
     kubeconfig: &Path,
     namespace: &str,

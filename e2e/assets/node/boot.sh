@@ -34,7 +34,8 @@ if [ -d "$node/disk" ]; then
     boot_disk
     lower=${NODE_LOWER%%:*}:$disk/system
 fi
-mount -t overlay -o "lowerdir=$lower,upperdir=$node/upper,workdir=$node/work" node "$root"
+# With xino, all files have one device number, by which the node agent tells what is persistent.
+mount -t overlay -o "lowerdir=$lower,upperdir=$node/upper,workdir=$node/work,xino=on" node "$root"
 mount -t tmpfs -o mode=755 tmpfs "$root/run"
 # These files come from early boot, such as the marker files of Kairos.
 if [ -d "$node/run" ]; then

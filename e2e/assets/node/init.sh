@@ -84,6 +84,7 @@ else
         $(cat /etc/systemd/kubelet.flags /run/kubelet.flags 2> /dev/null) &
 fi
 supervise kube-proxy --config /etc/kubernetes/kube-proxy.yaml --hostname-override "$name" &
+[ ! -e /etc/node/stages.sh ] || run_late_stages &
 
 # Reaps orphans.
 while :; do

@@ -1,5 +1,5 @@
-# Does for init.sh what Kairos and systemd do early in a boot: keeps two persistent directories, runs
-# the cloud configs in /oem, and starts the rollback watchdog from its unit.
+# Does for init.sh what Kairos and systemd do in a boot: keeps two persistent directories, runs the
+# cloud configs in /oem, and starts the rollback watchdog from its unit.
 state=/run/initramfs/cos-state
 
 # As immucore does. The stand-in for kairos-agent keeps the files of each slot beside its image.
@@ -39,24 +39,24 @@ run_cloud_config() {
     done
 }
 
-# Knows only the files of the stage initramfs, with the indentation of docs/configuration.md.
-run_user_config() {
-    sed -n '/^  initramfs:/,/^ \{0,2\}[a-z]/p' "$1" | while IFS= read -r line; do
-        case $line in
-        '    - path: '*)
-            file=${line#*: }
-            mkdir -p "${file%/*}"
-            : > "$file"
-            ;;
-        '        '*) printf '%s\n' "${line#        }" >> "$file" ;;
-        esac
+# Runs a stage of the users' cloud configs, on a node that has a kairos-agent.
+run_stage() {
+    [ ! -e /usr/bin/kairos-agent ] || kairos-agent run-stage "$1" 2>&1
+}
+
+# init.sh calls this once the kubelet has its flags, so these stages change them for the next boot.
+run_late_stages() {
+    sleep 3
+    for stage in boot network; do
+        run_stage "$stage" > "/run/units/cos-setup-$stage.service.log"
+        rm "/run/units/cos-setup-$stage.service.job"
     done
 }
 
 # Prints the flags for the kubelet from a drop-in of k3s, such as `kubelet-arg+: [max-pods=150]`.
 k3s_kubelet_flags() {
-    cat /etc/rancher/k3s/config.yaml.d/*.yaml 2> /dev/null |
-        sed -n 's/^kubelet-arg+: \[\(.*\)\]$/\1/p' | tr , '\n' | sed 's/^ */--/'
+    sed -n 's/^kubelet-arg+: \[\(.*\)\]$/\1/p' /etc/rancher/k3s/config.yaml.d/*.yaml 2> /dev/null |
+        tr , '\n' | sed 's/^ */--/'
 }
 
 start_watchdog() {
@@ -80,8 +80,9 @@ mount_persistent_directories
 for config in /oem/95_*.yaml /usr/local/cloud-config/95_*.yaml; do
     [ ! -e "$config" ] || run_cloud_config "$config" >> /var/log/cloud-config.log 2>&1
 done
-for config in /oem/91_*.yaml; do
-    [ ! -e "$config" ] || run_user_config "$config" >> /var/log/cloud-config.log 2>&1
-done
+mkdir -p /run/immucore /run/units
+run_stage initramfs > /run/immucore/immucore.log
+echo 1 > /run/units/cos-setup-boot.service.job
+echo 2 > /run/units/cos-setup-network.service.job
 k3s_kubelet_flags > /run/kubelet.flags
 [ ! -e /run/systemd/system/sysinit.target.wants/rollback-watchdog.service ] || start_watchdog

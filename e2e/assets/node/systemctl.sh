@@ -6,5 +6,7 @@ case $* in
 reboot) kill -TERM 1 ;;
 daemon-reload) ;;
 "restart rollback-watchdog.service") kill -USR1 1 ;;
+# A unit of a late stage has a job until its command has ended.
+"show --property=Job,"*" cos-setup-"*) echo "Job=$(cat "/run/units/$3.job" 2> /dev/null)" ;;
 *) exit 1 ;;
 esac

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+const AGENT: &str = include_str!("../../assets/node/kairos-agent.sh");
+const JOURNALCTL: &str = include_str!("../../assets/node/journalctl.sh");
 const ROLLBACK: &str = include_str!("../../assets/node/rollback.sh");
 const STAGES: &str = include_str!("../../assets/node/stages.sh");
 const SYSTEMCTL: &str = include_str!("../../assets/node/systemctl.sh");
@@ -154,21 +156,14 @@ impl NodeSpec {
             .file("etc/node/stages.sh", STAGES)
     }
 
-    /// Like [`Self::runs_watchdog`], for docs/configuration.md. At each boot, the node writes the
-    /// files of a user's cloud config, and its kubelet gets the flags in a drop-in of k3s. Its
-    /// `kairos-agent` accepts every file, and its journal is the kubelet's log.
+    /// Like [`Self::runs_watchdog`], for docs/configuration.md. Its `kairos-agent` checks a user's
+    /// cloud config, and runs its files and commands at each boot. Its kubelet gets the flags in a
+    /// drop-in of k3s, and starts before the stage `boot`.
     #[must_use]
     pub fn runs_cloud_configs(self) -> Self {
-        let agent = "#!/bin/sh\n[ \"$1\" = run-stage ]\n";
-        // The shortened timeout of the watchdog can pass before the kubelet has first started.
-        let journal = "#!/bin/sh
-while grep -q no-such-flag /run/kubelet.flags && ! tail /var/log/kubelet.log | grep -q no-such-flag
-do sleep 1; done
-tail -n 200 /var/log/kubelet.log
-";
         self.runs_watchdog()
-            .file("usr/bin/kairos-agent", agent)
-            .file("usr/bin/journalctl", journal)
+            .file("usr/bin/kairos-agent", AGENT)
+            .file("usr/bin/journalctl", JOURNALCTL)
     }
 
     fn file(mut self, path: &str, content: &str) -> Self {

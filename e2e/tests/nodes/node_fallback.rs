@@ -1,6 +1,6 @@
 //! A worker whose kubelet reads its flags from a persistent directory. It comes back by itself from
-//! an image that has bad flags there (G12), and from a NodeOp that writes them. It keeps good ones.
-//! In between, a user's own check rejects an image. Another worker keeps a good image.
+//! an image that has bad flags there (G12), and from a NodeConfig that writes them. It keeps good
+//! ones. In between, a user's own check rejects an image. Another worker keeps a good image.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +11,8 @@ use e2e::cluster::Cluster;
 use e2e::images::{self, Upgrade};
 use e2e::nodes::{NodeSpec, RealNodes};
 use e2e::operator::Spec;
-use e2e::plugin::{kairos, kairos_until_failed};
-use e2e::wait;
-use e2e::world::{World, has_finished};
+use e2e::plugin::{configure, kairos, kairos_until_failed};
+use e2e::world::World;
 use serde_json::json;
 
 const NODE: &str = "worker";
@@ -33,7 +32,7 @@ fn release(version: &str) -> String {
 async fn start() -> (Arc<Cluster>, RealNodes) {
     let spec = NodeSpec::new(NODE)
         .label("kairos.io/managed", "true")
-        .runs_watchdog()
+        .runs_cloud_configs()
         .kairos_release(release("v3.5.0"));
     Cluster::builder()
         .controllers([Spec::nodeop_with_priority(), Spec::upgrade()])
@@ -99,28 +98,32 @@ async fn own_check_rejects_image(world: &World<NodeOpUpgrade>, nodes: &RealNodes
     world.kubectl(&ready).await;
 }
 
-/// The bad setting follows the good one at once, and has to undo only itself.
+/// The bad setting follows the good one at once, and has to undo only itself. `write_files` runs
+/// after the kubelet has started, so only the second boot has the flags.
 async fn only_bad_setting_is_undone(world: &World<NodeOp>, nodes: &RealNodes) {
-    let set_flags = async |name: &str, flags: &str| {
-        let script = format!("printf -- '{flags}' > /host/etc/systemd/kubelet.flags");
-        let spec = json!({"command": ["sh", "-c", script], "drainOptions": {"enabled": true},
-            "rebootOnSuccess": true, "fallbackAfterSeconds": 300});
-        let node_op = json!({"metadata": {"name": name}, "spec": spec});
-        world.create::<NodeOp>(node_op).await;
-        wait::within(TIMEOUT, async || has_finished(&world.status(name).await)).await;
-        let mut status = world.status(name).await;
-        println!("{:?}", status.message);
-        status.node_statuses.remove(NODE).unwrap()
+    let node = nodes.get(NODE).unwrap();
+    let set_flags = async |flags: &str, exit_code: i32| {
+        let text =
+            format!("write_files:\n- path: /etc/systemd/kubelet.flags\n  content: |\n    {flags}");
+        let before = node.boots().unwrap().len();
+        let file = ["flags", &text];
+        configure(&world.cluster, world.name(), TIMEOUT, file, exit_code).await;
+        let mut entries = world.status("flags").await.node_statuses;
+        let boots = node.boots().unwrap().len() - before;
+        (entries.remove(NODE).unwrap(), boots)
     };
     let good = "--max-pods=77\n";
-    let entry = set_flags("good", good).await;
-    assert_eq!(entry.phase, NodePhase::Completed, "{entry:#?}");
-    let entry = set_flags("bad", BAD_FLAGS).await;
-    assert_eq!(entry.cause(), Some("FellBack"), "{entry:#?}");
+    let (entry, boots) = set_flags(good, 0).await;
+    assert_eq!(
+        (entry.phase, boots),
+        (NodePhase::Completed, 2),
+        "{entry:#?}"
+    );
+    let (entry, boots) = set_flags(BAD_FLAGS, 1).await;
+    assert_eq!((entry.cause(), boots), (Some("FellBack"), 3), "{entry:#?}");
 
     let kept = "usr/local/.kairos/configuration/rejected";
     assert!(entry.message.unwrap().contains(kept));
-    let node = nodes.get(NODE).unwrap();
     let rejected = node.written_file(&format!("{kept}/{FLAGS}"));
     assert_eq!(rejected.as_deref(), Some(BAD_FLAGS));
     assert_eq!(node.written_file(FLAGS).as_deref(), Some(good));
