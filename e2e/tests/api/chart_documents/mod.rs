@@ -34,6 +34,7 @@ const PAGES: &[&str] = &[
     "docs/k0s.md",
     "docs/nodeop.md",
     "docs/configuration.md",
+    "docs/reference/nodeconfig.md",
     "docs/reference/nodeop.md",
     "docs/upgrade.md",
     "docs/reference/nodeopupgrade.md",
@@ -72,7 +73,7 @@ const OTHER_PAGES: &[&str] = &[
 ];
 /// Commands that would break later commands, or need an operation that has finished: the prefix of
 /// each, and the test that runs it.
-const ELSEWHERE: [(&str, &str); 10] = [
+const ELSEWHERE: [(&str, &str); 9] = [
     (
         "kubectl kairos status kairos --watch",
         "watch_redraws_terminal_and_logs_to_pipe",
@@ -83,10 +84,6 @@ const ELSEWHERE: [(&str, &str); 10] = [
     ),
     ("kubectl kairos logs kairos", "logs_come_from_own_pods"),
     ("kubectl kairos logs hello", "logs_come_from_own_pods"),
-    (
-        "helm install kairos-operator charts/kairos-operator --set artifact.enabled=false",
-        "readme_installs_crds_and_monitored_controllers",
-    ),
     (
         "kubectl apply -f deploy/crds",
         "chart_installs_beside_applied_crds",
@@ -112,9 +109,15 @@ const ELSEWHERE: [(&str, &str); 10] = [
 const NAMESPACE: &str = "default";
 /// The API server publishes the schemas of new CRDs some seconds after it has accepted them, and
 /// `kubectl explain` fails until then.
-const WAIT_FOR_SCHEMAS: &str = "for kind in nodeop nodeopupgrade osartifact; do
+const WAIT_FOR_SCHEMAS: &str = "for kind in nodeop nodeconfig nodeopupgrade osartifact; do
   for attempt in $(seq 240); do kubectl explain $kind.spec && break; sleep 1; done
 done";
+/// Simulated nodes cannot confirm a change, so the example selects none. `kubectl apply` keeps a
+/// field that only `kubectl create` has set.
+const CREATE_NODE_CONFIG: &str = r#"kubectl get nodeconfig tuning ||
+  kubectl patch --local -f deploy/examples/nodeconfig.yaml --type=merge -o yaml \
+    -p '{"spec": {"nodeSelector": {"matchLabels": {"example.com/none": ""}}}}' |
+  kubectl create -f -"#;
 
 #[tokio::test]
 async fn documented_commands_and_manifests_work() {
@@ -216,8 +219,9 @@ async fn readme_installs_crds_and_monitored_controllers() {
     let fixture = Fixture::new().await;
     let shell = Shell::new(&fixture);
     let crds = commands_with("README.md", "deploy/crds");
-    let install = commands_with("README.md", "artifact.enabled=false");
-    let both = format!("{crds}{} --set crds.install=false", install.trim_end());
+    let install = commands_with("README.md", "helm install");
+    let options = "--set artifact.enabled=false --set crds.install=false";
+    let both = format!("{crds}{} {options}", install.trim_end());
     shell.run("README.md", &both).await;
     let monitoring = include_str!("../chart_cluster/monitoring.yaml");
     fixture.cluster.apply_yaml(monitoring).await.unwrap();
@@ -319,6 +323,7 @@ async fn objects(shell: &Shell) {
     let web = "kubectl create deployment web --image=web --replicas=0 --dry-run=client -o yaml";
     let apply = format!("{web} | kubectl apply -f -{}", examples.concat());
     shell.run("the examples", &apply).await;
+    shell.run("the examples", CREATE_NODE_CONFIG).await;
 }
 
 /// Completes a manifest that has only a part of a spec. The page decides its kind.
@@ -330,7 +335,13 @@ fn complete_manifest(page: &str, manifest: &str) -> String {
         "docs/osartifacts.md" | "docs/reference/osartifact.md" => {
             ("build.kairos.io/v1alpha2", "OSArtifact", None)
         }
-        "docs/nodeop.md" | "docs/configuration.md" | "docs/reference/nodeop.md" => (
+        "docs/configuration.md" | "docs/reference/nodeconfig.md" => (
+            "operator.kairos.io/v1alpha1",
+            "NodeConfig",
+            (!manifest.contains("\n  cloudConfigRef:"))
+                .then_some(("cloudConfig", "'runcmd: [uname]'")),
+        ),
+        "docs/nodeop.md" | "docs/reference/nodeop.md" => (
             "operator.kairos.io/v1alpha1",
             "NodeOp",
             Some(("command", "[uname]")),
@@ -363,6 +374,7 @@ async fn fill_placeholders(fixture: &Fixture, commands: &str) -> String {
         .replace("-f FILE", "-f deploy/examples/nodeopupgrade.yaml");
     for (kind, name) in [
         ("nodeopupgrade", "kairos"),
+        ("nodeconfig", "tuning"),
         ("nodeop", "hello"),
         ("involvedObject.name", "hello"),
         ("osartifact", "my-artifact"),
@@ -418,9 +430,10 @@ async fn fill_placeholders(fixture: &Fixture, commands: &str) -> String {
 fn documented_examples_match_deploy() {
     for (page, example) in [
         ("README.md", "sunday-night"),
-        ("README.md", "nodeop"),
+        ("README.md", "nodeconfig"),
         ("README.md", "osartifact"),
         ("docs/auto-update.md", "sunday-night"),
+        ("docs/configuration.md", "nodeconfig"),
         ("docs/nodeop.md", "nodeop"),
         ("docs/nodeop.md", "nodeop-reboot"),
         ("docs/upgrade.md", "nodeopupgrade"),

@@ -28,7 +28,7 @@ case " $* " in
 *" kairos download "*|*" kairos upgrade osartifact/"*|*" kairos upgrade --latest "*|\
 *" kairos status osartifact/"*" --watch "*)
   set -- "$@" --help ;;
-*" kairos rollback "*|*" --preview "*) set -- "$@" --dry-run client ;;
+*" kairos rollback "*|*" kairos configure "*|*" --preview "*) set -- "$@" --dry-run client ;;
 *" kairos run --reboot "*) shift 2; set -- kairos run --dry-run client "$@" ;;
 *" kairos images "*|*" cp "*|*" pod/files "*) exit 0 ;;
 *" wait "*nodeopupgrade/*|*" wait "*osartifact/*)
@@ -128,7 +128,8 @@ impl Shell {
             here.join("my-artifact.yaml"),
         )
         .unwrap();
-        fs::write(here.join("cloud-config.yaml"), "#cloud-config\n").unwrap();
+        let config = "#cloud-config\nhostname: example\n";
+        fs::write(here.join("cloud-config.yaml"), config).unwrap();
         // Where `cargo xtask image` writes.
         let images = here.join("target/images");
         fs::create_dir_all(&images).unwrap();
