@@ -1,9 +1,12 @@
 //! The command-line interface.
 
-use crate::commands::{download, images, logs, pause, retry, rollback, run, status, upgrade};
+use crate::commands::{
+    configure, download, images, logs, pause, retry, rollback, run, status, upgrade,
+};
 use crate::flags::ConnectionFlags;
 
-/// Upgrades Kairos nodes, runs commands on them, and shows the status of operations and builds.
+/// Upgrades and configures Kairos nodes, runs commands on them, and shows the status of operations
+/// and builds.
 #[derive(Debug, clap::Parser)]
 #[command(name = "kubectl-kairos", bin_name = "kubectl kairos", version = api_types::BUILD_VERSION)]
 #[command(args_override_self = true)]
@@ -55,6 +58,17 @@ pub(crate) enum Command {
   # Give one site its own upgrade, for a quarter of its nodes at a time
   kubectl kairos upgrade registry.example.com/kairos:v2 --name site-a -l site=a --concurrency 25%")]
     Upgrade(upgrade::UpgradeArguments),
+    /// Put a cloud config on nodes, and watch them reboot with it.
+    ///
+    /// Stores the file in a Secret, and creates or edits the NodeConfig. An existing one keeps each
+    /// setting, such as its selector, unless a flag replaces it.
+    #[command(after_help = "Examples:
+  # Put a file on all nodes, one at a time, or roll out its next version
+  kubectl kairos configure tuning -f cloud-config.yaml
+
+  # Configure one site, with a file from standard input
+  kubectl kairos configure site-a -f - -l site=a")]
+    Configure(configure::ConfigureArguments),
     /// Show an operation or a build in detail, or list all of them and the node versions.
     #[command(after_help = "Examples:
   # List the operations and builds of all namespaces, and the versions that the nodes run
@@ -231,7 +245,8 @@ mod tests {
                 syntax,
                 "--{long}"
             );
-            if let Some(short) = flag.get_short() {
+            // As in kubectl, -f is --follow for logs, and otherwise --filename.
+            if let Some(short) = flag.get_short().filter(|_| long != "follow") {
                 assert_eq!(
                     *long_by_short.entry(short).or_insert(long),
                     long,

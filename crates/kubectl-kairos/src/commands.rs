@@ -3,6 +3,7 @@
 //!
 //! This module may depend on every other module.
 
+pub(crate) mod configure;
 pub(crate) mod download;
 pub(crate) mod images;
 pub(crate) mod logs;
@@ -29,6 +30,7 @@ mod tests {
     #[test]
     fn chart_role_covers_every_subcommand() {
         let all = [
+            configure::PERMISSIONS,
             download::PERMISSIONS,
             images::PERMISSIONS,
             logs::PERMISSIONS,
@@ -99,6 +101,13 @@ mod tests {
           - operator.kairos.io
           resources:
           - nodeopupgrades
+          verbs:
+          - get
+          - list
+        - apiGroups:
+          - operator.kairos.io
+          resources:
+          - nodeconfigs
           verbs:
           - get
           - list

@@ -34,7 +34,13 @@ const DIRECTIVE_DEFAULT: &str = ":0";
 /// Cobra's `ShellCompDirectiveNoFileComp`.
 const DIRECTIVE_NO_FILES: &str = ":4";
 /// Flags whose value is a path, which the shell completes best.
-const PATH_FLAGS: [&str; 4] = ["--kubeconfig", "--ca-file", "--output-dir", "-d"];
+const PATH_FLAGS: [&str; 5] = [
+    "--kubeconfig",
+    "--filename",
+    "--ca-file",
+    "--output-dir",
+    "-d",
+];
 
 /// Prints the script.
 pub(crate) fn run() -> anyhow::Result<ExitCode> {
@@ -49,7 +55,9 @@ pub(crate) async fn complete(mut args: Vec<OsString>) -> anyhow::Result<ExitCode
     }
     args.insert(0, "kubectl-kairos".into());
     let previous = &args[args.len() - 2];
-    if PATH_FLAGS.iter().any(|flag| previous == flag) {
+    // For `logs`, -f is --follow.
+    let is_file = previous == "-f" && args.iter().any(|arg| arg == "configure");
+    if is_file || PATH_FLAGS.iter().any(|flag| previous == flag) {
         print(&[DIRECTIVE_DEFAULT.to_owned()])?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -94,6 +102,7 @@ impl Names {
         Some(match argument.get_id().as_str() {
             "object" => Self::Objects(ObjectKind::ALL),
             "operation" => Self::Objects(ObjectKind::OPERATIONS),
+            "config" => Self::Objects(&[ObjectKind::CONFIG]),
             "artifact" => Self::Objects(&[ObjectKind::Artifact]),
             "nodes" => Self::Nodes,
             "node" => Self::Logs,
@@ -236,6 +245,7 @@ mod tests {
             ("status ", Names::Objects(ObjectKind::ALL)),
             ("pause ", Names::Objects(ObjectKind::OPERATIONS)),
             ("retry ", Names::Objects(ObjectKind::ALL)),
+            ("configure ", Names::Objects(&[ObjectKind::CONFIG])),
             ("download ", Names::Objects(&[ObjectKind::Artifact])),
             ("download my ", Names::Files),
             ("logs to-v2 ", Names::Logs),

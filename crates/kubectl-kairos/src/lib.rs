@@ -56,6 +56,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<ExitCode> {
     match cli.command {
         Command::Images(arguments) => commands::images::run(flags, &arguments).await,
         Command::Upgrade(arguments) => commands::upgrade::run(flags, &arguments).await,
+        Command::Configure(arguments) => commands::configure::run(flags, &arguments).await,
         Command::Status(arguments) => commands::status::run(flags, &arguments).await,
         Command::Pause(arguments) => commands::pause::run(flags, &arguments, Action::Pause).await,
         Command::Resume(arguments) => commands::pause::run(flags, &arguments, Action::Resume).await,

@@ -30,7 +30,7 @@ use crate::state::operation::Operation;
 pub(crate) const USER_AGENT: &str = concat!("kubectl-kairos/", env!("CARGO_PKG_VERSION"));
 /// Field manager of patches. It must not start with `kubectl`, because Flux reverts the fields of
 /// such managers.
-const PATCH_MANAGER: &str = "kairos-plugin";
+pub(crate) const PATCH_MANAGER: &str = "kairos-plugin";
 /// Exit code after SIGINT, by shell convention.
 const INTERRUPTED: u8 = 130;
 
@@ -105,6 +105,21 @@ impl Connection {
             permissions,
             flags: flags.clone(),
         })
+    }
+
+    /// Returns a connection to the namespace `default` of a fake API server.
+    #[cfg(test)]
+    pub(crate) fn with_client(client: Client, permissions: Permissions) -> Self {
+        Self {
+            clients: Clients {
+                api: client.clone(),
+                without_retry: client,
+            },
+            server: String::new(),
+            namespace: "default".to_owned(),
+            permissions,
+            flags: ConnectionFlags::default(),
+        }
     }
 
     /// Returns a copy of the connection for another namespace. Suggested commands then include

@@ -1,6 +1,7 @@
 //! Looks up operations and OSArtifacts by NAME or KIND/NAME.
 
 use anyhow::Context as _;
+use api_types::nodeconfig::config_name;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
@@ -10,7 +11,7 @@ use operator_runtime::names::is_object_name;
 use operator_runtime::untrusted;
 
 use crate::client::connection::Connection;
-use crate::request::explain::Inaccessible;
+use crate::request::explain::{Inaccessible, if_accessible};
 use crate::state::controller::{Controller, Installation, may_restart_controllers};
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind, Scope};
@@ -44,10 +45,28 @@ pub(crate) async fn by_kind(
     kind: ObjectKind,
     name: &str,
 ) -> anyhow::Result<Option<Object>> {
+    let found = read(connection, kind, name).await?;
+    found.map(Object::whole).transpose()
+}
+
+/// Returns an object as far as it can be read. A NodeConfig gets the nodes of its NodeOp.
+async fn read(
+    connection: &Connection,
+    kind: ObjectKind,
+    name: &str,
+) -> anyhow::Result<Option<Object>> {
     let found = unparsed(connection, kind, name).await?;
-    found
-        .map(|object| Object::new(kind, object).whole())
-        .transpose()
+    let mut found = found.map(|object| Object::new(kind, object));
+    if let Some(Object::Operation(config)) = &mut found
+        && config.kind == Kind::Config
+        && let Some(name) = config.status.node_op_name.clone()
+    {
+        let kind = ObjectKind::Operation(Kind::NodeOp);
+        if let Some(Some(node_op)) = if_accessible(unparsed(connection, kind, &name).await)? {
+            config.add_nodes(Object::new(kind, node_op).into_operation()?);
+        }
+    }
+    Ok(found)
 }
 
 /// Like [`by_kind`], but returns the object as the API server has it.
@@ -86,10 +105,12 @@ pub(crate) async fn readable_parts(
     let (kinds, name) = parse(text, kinds)?;
     let mut searched = Vec::new();
     let mut skipped = None;
-    for kind in kinds {
-        match unparsed(connection, kind, name).await {
-            Ok(Some(found)) => return Ok(Object::new(kind, found)),
+    for &kind in &kinds {
+        let is_optional = kind == ObjectKind::CONFIG && kinds.len() > 1;
+        match read(connection, kind, name).await {
+            Ok(Some(found)) => return Ok(found),
             Ok(None) => searched.push(kind.resource()),
+            Err(error) if error.is::<Inaccessible>() && is_optional => {}
             Err(error) if error.is::<Inaccessible>() => skipped = skipped.or(Some(error)),
             Err(error) => return Err(error),
         }
@@ -107,7 +128,7 @@ pub(crate) async fn readable_parts(
     }
 }
 
-/// Returns the NodeOpUpgrade or, failing that, the NodeOp with this name.
+/// Returns the first operation that has this name.
 pub(crate) async fn operation(connection: &Connection, text: &str) -> anyhow::Result<Operation> {
     let found = object(connection, text, ObjectKind::OPERATIONS).await?;
     found.into_operation()
@@ -208,14 +229,37 @@ pub(crate) async fn list_unparsed(
     connection.call(what, untrusted::list(&api, &all)).await
 }
 
-/// Lists the objects of a kind, each as far as it can be read.
-pub(crate) async fn list(
-    connection: &Connection,
-    kind: ObjectKind,
-    scope: Scope,
-) -> anyhow::Result<Vec<Object>> {
-    let objects = list_unparsed(connection, kind, scope).await?.into_iter();
-    Ok(objects.map(|object| Object::new(kind, object)).collect())
+/// The objects of all kinds, as the API server has them.
+pub(crate) struct Listing {
+    pub objects: Vec<(ObjectKind, DynamicObject)>,
+    /// Why a kind is missing.
+    pub error: Option<anyhow::Error>,
+}
+
+/// Lists the objects of all kinds. A NodeConfig stands for its NodeOp, so that NodeOp is listed
+/// only if the NodeConfigs cannot be.
+pub(crate) async fn list_all(connection: &Connection, scope: Scope) -> Listing {
+    let lists = ObjectKind::ALL
+        .iter()
+        .map(async |&kind| (kind, list_unparsed(connection, kind, scope).await));
+    let mut objects = Vec::new();
+    let mut first_error = None;
+    for (kind, list) in futures::future::join_all(lists).await {
+        match list {
+            Ok(list) => objects.extend(list.into_iter().map(|object| (kind, object))),
+            Err(error) if kind == ObjectKind::CONFIG && error.is::<Inaccessible>() => {}
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    if objects.iter().any(|(kind, _)| *kind == ObjectKind::CONFIG) {
+        objects.retain(|(kind, object)| {
+            *kind != ObjectKind::Operation(Kind::NodeOp) || config_name(object).is_none()
+        });
+    }
+    Listing {
+        objects,
+        error: first_error,
+    }
 }
 
 /// Returns the nodes of the cluster, and the spec that selects those of the operation.
@@ -251,13 +295,19 @@ mod tests {
     use crate::testing;
     use crate::testing::PERMISSIONS;
 
+    async fn list(connection: &Connection, kind: ObjectKind) -> Vec<Object> {
+        let listed = list_unparsed(connection, kind, Scope::Namespace).await;
+        let parse = |object| Object::new(kind, object);
+        listed.unwrap().into_iter().map(parse).collect()
+    }
+
     #[tokio::test]
     async fn missing_crd_differs_from_missing_operation() {
         for (response, expected) in [
             ("404 page not found", "Install kairos-operator"),
             (
                 r#"{"code": 404, "details": {"name": "a"}}"#,
-                "no nodeopupgrade or nodeop named a",
+                "no nodeopupgrade or nodeconfig or nodeop named a",
             ),
         ] {
             let connection = testing::connection(PERMISSIONS, 404, response).await;
@@ -273,8 +323,7 @@ mod tests {
             {"metadata": {"name": "good", "deletionTimestamp": "9999-12-31T23:59:59Z"},
              "status": {"phase": "Ready"}}]}"#;
         let connection = testing::connection(PERMISSIONS, 200, response).await;
-        let listed = list(&connection, ObjectKind::Artifact, Scope::Namespace).await;
-        let [bad, good] = &listed.unwrap()[..] else {
+        let [bad, good] = &list(&connection, ObjectKind::Artifact).await[..] else {
             panic!("not two objects")
         };
         let error = bad.unreadable().unwrap();
@@ -298,7 +347,7 @@ mod tests {
             "phase": "Later", "nodeStatuses": {"a": {"phase": "Later", "step": "Later"}}}}]}"#;
         let connection = testing::connection(PERMISSIONS, 200, response).await;
         for kind in ObjectKind::ALL {
-            let listed = list(&connection, *kind, Scope::Namespace).await.unwrap();
+            let listed = list(&connection, *kind).await;
             let [object] = &listed[..] else {
                 panic!("not one object")
             };
@@ -313,8 +362,9 @@ mod tests {
         assert_eq!(parse("a", all).unwrap(), (all.to_vec(), "a"));
         for (text, kind) in [
             ("nodeopupgrade.operator.kairos.io/a", all[0]),
-            ("nodeop/a", all[1]),
-            ("OSArtifacts/a", all[2]),
+            ("nodeconfigs/a", all[1]),
+            ("nodeop/a", all[2]),
+            ("OSArtifacts/a", all[3]),
         ] {
             assert_eq!(parse(text, all).unwrap(), (vec![kind], "a"));
         }

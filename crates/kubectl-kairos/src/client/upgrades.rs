@@ -11,7 +11,7 @@ use crate::client::connection::Connection;
 use crate::client::find;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
-use crate::request::explain::Inaccessible;
+use crate::request::explain::{Inaccessible, if_accessible};
 use crate::request::rbac::Permissions;
 use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::{Kind, Operation};
@@ -47,7 +47,7 @@ impl Subject {
 
 /// Lists the operations of a kind, newest first. Falls back to the namespace if the user may not
 /// list them in the whole cluster.
-async fn list_kind(
+pub(crate) async fn list_kind(
     connection: &Connection,
     kind: Kind,
     scope: Scope,
@@ -78,10 +78,18 @@ pub(crate) async fn node_ops(
     connection: &Connection,
     scope: Scope,
 ) -> anyhow::Result<Vec<Operation>> {
-    let objects = list_kind(connection, Kind::NodeOp, scope).await?;
+    operations(connection, Kind::NodeOp, scope).await
+}
+
+async fn operations(
+    connection: &Connection,
+    kind: Kind,
+    scope: Scope,
+) -> anyhow::Result<Vec<Operation>> {
+    let objects = list_kind(connection, kind, scope).await?;
     Ok(objects
         .into_iter()
-        .filter_map(|object| parse(Kind::NodeOp, object))
+        .filter_map(|object| parse(kind, object))
         .collect())
 }
 
@@ -115,20 +123,21 @@ pub(crate) async fn named_or_only(
 }
 
 /// The default is the only upgrade, whatever its state. But that upgrade usually stays after it has
-/// finished, and must not hide a NodeOp that the command is about, such as a rolling reboot.
-async fn only(
+/// finished, and must not hide a NodeOp or a NodeConfig that the command is about.
+pub(crate) async fn only(
     connection: &Connection,
     scope: Scope,
     subject: Subject,
 ) -> anyhow::Result<(Connection, String)> {
     let mut upgrades = list(connection, scope).await?;
-    let mut node_ops = match node_ops(connection, scope).await {
-        Err(error) if error.is::<Inaccessible>() => Vec::new(),
-        listed => listed?,
-    };
-    node_ops.retain(|node_op| !belongs_to_upgrade(node_op));
+    let mut others = if_accessible(node_ops(connection, scope).await)?.unwrap_or_default();
+    others.retain(|node_op| !belongs_to_upgrade(node_op));
+    if let Some(configs) = if_accessible(operations(connection, Kind::Config, scope).await)? {
+        others.retain(|node_op| !node_op.has_parent(Kind::Config));
+        others.extend(configs);
+    }
     // A repeated `pause` must not move on to the finished upgrade, and so stop its next release.
-    let is_any_running = node_ops.iter().any(|node_op| subject.matches(node_op))
+    let is_any_running = others.iter().any(|other| subject.matches(other))
         || upgrades.iter().any(|upgrade| {
             parse(Kind::Upgrade, upgrade.clone()).is_none_or(|upgrade| !upgrade.is_finished())
         });
@@ -136,8 +145,8 @@ async fn only(
         Subject::Running if !is_any_running => Subject::Paused,
         subject => subject,
     };
-    node_ops.retain(|node_op| wanted.matches(node_op));
-    if !node_ops.is_empty() {
+    others.retain(|other| wanted.matches(other));
+    if !others.is_empty() {
         upgrades.retain(|upgrade| {
             parse(Kind::Upgrade, upgrade.clone())
                 .is_none_or(|upgrade| upgrade.unreadable.is_some() || subject.matches(&upgrade))
@@ -150,13 +159,13 @@ async fn only(
             (name, upgrade.namespace().unwrap_or_default())
         })
         .chain(
-            node_ops
+            others
                 .iter()
-                .map(|node_op| (node_op.to_string(), node_op.namespace().to_owned())),
+                .map(|other| (other.to_string(), other.namespace().to_owned())),
         )
         .collect();
     // A forgotten NodeOp must not start to run its command without being named.
-    let needs_name = subject != Subject::Running && !node_ops.is_empty();
+    let needs_name = subject != Subject::Running && !others.is_empty();
     match &*candidates {
         [] => bail!(
             "no upgrade was found. Name one of the objects that {} lists.",
@@ -188,7 +197,7 @@ async fn only(
 /// Also recognizes the NodeOps that have no label of their upgrade, as the check of a preview.
 fn belongs_to_upgrade(node_op: &Operation) -> bool {
     let kind = Kind::Upgrade.api_resource().kind;
-    node_op.parent_upgrade().is_some()
+    node_op.has_parent(Kind::Upgrade)
         || node_op
             .metadata
             .owner_references
@@ -279,6 +288,8 @@ mod tests {
                 let mut owned = object("kairos", upgrade);
                 let items = if request.contains("/nodeopupgrades") {
                     json!([owned])
+                } else if request.contains("/nodeconfigs") {
+                    json!([])
                 } else {
                     owned["metadata"]["labels"] = json!({LABEL_NODEOPUPGRADE: "kairos"});
                     json!([owned, object("reboot", node_op)])

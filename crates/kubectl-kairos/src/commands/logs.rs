@@ -24,6 +24,7 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     rules: &[
         ("nodeops.operator.kairos.io", "get"),
         ("nodeopupgrades.operator.kairos.io", "get list"),
+        ("nodeconfigs.operator.kairos.io", "get list"),
         ("osartifacts.build.kairos.io", "get"),
         ("pods", "list"),
         ("pods/log", "get"),
@@ -36,8 +37,8 @@ const MAX_STREAMS: usize = 50;
 /// Arguments of `logs`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LogsArguments {
-    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Defaults to the only running
-    /// operation, or else the only upgrade.
+    /// A NodeOpUpgrade, NodeConfig, NodeOp or OSArtifact, as NAME or KIND/NAME. Defaults to the
+    /// only running operation, or else the only upgrade.
     #[arg(value_name = "NAME")]
     object: Option<String>,
     /// Print only the log of this node, or of this step of a build.

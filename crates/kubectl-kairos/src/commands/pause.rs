@@ -21,14 +21,15 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     rules: &[
         ("nodeops.operator.kairos.io", "get list patch"),
         ("nodeopupgrades.operator.kairos.io", "get list patch"),
+        ("nodeconfigs.operator.kairos.io", "get list patch"),
     ],
 };
 
 /// Arguments of `pause` and `resume`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct PauseArguments {
-    /// A NodeOpUpgrade or NodeOp, as NAME or KIND/NAME. Defaults to the only upgrade, unless a
-    /// NodeOp may be meant.
+    /// A NodeOpUpgrade, NodeConfig or NodeOp, as NAME or KIND/NAME. Defaults to the only upgrade,
+    /// unless another operation may be meant.
     #[arg(value_name = "NAME")]
     operation: Option<String>,
 }
@@ -40,14 +41,14 @@ pub(crate) enum Action {
     Resume,
 }
 
-/// Fails if setting `spec.paused` would have no effect. A finished upgrade can be paused, because
-/// an edit or a retry restarts it. So can a finished NodeOp that includes new nodes.
+/// Fails if setting `spec.paused` would have no effect. A finished upgrade or NodeConfig can be
+/// paused, because an edit or a retry restarts it. So can a NodeOp that includes new nodes.
 fn check(operation: &Operation) -> anyhow::Result<()> {
-    if let Some(upgrade) = operation.parent_upgrade() {
-        bail!("{operation} belongs to an upgrade. Use nodeopupgrade/{upgrade} instead.");
+    if let Some(parent) = operation.parent() {
+        bail!("{operation} belongs to another operation. Use {parent} instead.");
     }
     ensure!(
-        operation.kind == Kind::Upgrade
+        operation.kind != Kind::NodeOp
             || !operation.is_finished()
             || operation.spec.include_new_nodes,
         "{operation} is already finished"

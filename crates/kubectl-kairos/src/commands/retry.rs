@@ -33,6 +33,7 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     rules: &[
         ("nodeops.operator.kairos.io", "create get list"),
         ("nodeopupgrades.operator.kairos.io", "get list patch"),
+        ("nodeconfigs.operator.kairos.io", "get list patch"),
         ("osartifacts.build.kairos.io", "get patch"),
     ],
 };
@@ -40,8 +41,8 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
 /// Arguments of `retry`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RetryArguments {
-    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Defaults to the only upgrade,
-    /// unless a NodeOp has failed.
+    /// A NodeOpUpgrade, NodeConfig, NodeOp or OSArtifact, as NAME or KIND/NAME. Defaults to the
+    /// only upgrade, unless another operation has failed.
     #[arg(value_name = "NAME")]
     object: Option<String>,
     /// For the scheduled build of an OSArtifact: build a new image if this file, such as a list of
@@ -61,6 +62,9 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
         operation.is_finished(),
         "{operation} is not finished yet, so it cannot be retried"
     );
+    if operation.kind == Kind::Config {
+        return Ok(());
+    }
     let conditions = &operation.status.conditions;
     if conditions
         .iter()
@@ -86,8 +90,8 @@ fn check(operation: &Operation) -> anyhow::Result<()> {
             || operation.phase() == Some(UpgradePhase::Failed),
         "{operation} has succeeded on all nodes, so there is nothing to retry"
     );
-    if let Some(upgrade) = operation.parent_upgrade() {
-        bail!("{operation} belongs to an upgrade. Retry nodeopupgrade/{upgrade} instead.");
+    if let Some(parent) = operation.parent() {
+        bail!("{operation} belongs to another operation. Retry {parent} instead.");
     }
     Ok(())
 }
@@ -100,6 +104,9 @@ fn checks_all_nodes(operation: &Operation) -> bool {
 /// Says what the retry does, as a clause that follows the name of the operation. Only the
 /// controller knows the upgrades of all namespaces, so a later one is named as a condition.
 fn describe(operation: &Operation, nodes: &[Node]) -> String {
+    if operation.kind == Kind::Config {
+        return "checks all nodes again, and configures those that need it".to_owned();
+    }
     if !checks_all_nodes(operation) {
         return "retries the nodes that did not succeed".to_owned();
     }
@@ -118,6 +125,14 @@ fn describe(operation: &Operation, nodes: &[Node]) -> String {
 /// Returns the value of the annotation that lets the upgrade-controller retry an upgrade. Each new
 /// value triggers one retry, so a repeated request must send the same value.
 pub(crate) fn value(upgrade: &Operation) -> String {
+    // The time would come from the NodeOp of a NodeConfig, which may be gone.
+    if upgrade.kind == Kind::Config {
+        return upgrade
+            .metadata
+            .resource_version
+            .clone()
+            .unwrap_or_default();
+    }
     let finished = upgrade.status.completion_time.as_ref();
     finished.map_or_else(String::new, |finished| finished.0.to_string())
 }
@@ -212,7 +227,7 @@ pub(crate) async fn run(
         Vec::new()
     };
     let name = match operation.kind {
-        Kind::Upgrade => {
+        Kind::Upgrade | Kind::Config => {
             // A GitOps tool would restore the value from Git, which would start a second retry.
             let metadata = find::metadata(&connection, operation.kind, operation.name()).await?;
             let remedy =
@@ -266,6 +281,21 @@ mod tests {
         assert!(effect.contains("reinstalls the image on a,"), "{effect}");
         upgrade.spec.force = true;
         assert!(check(&upgrade).is_err());
+    }
+
+    #[test]
+    fn node_config_is_retried_after_any_result() {
+        for phase in ["Completed", "Failed"] {
+            let mut config = operation(phase, &[]);
+            config.kind = Kind::Config;
+            config.status.completion_time = None;
+            check(&config).unwrap();
+            let [first, second] = ["7", "9"].map(|version| {
+                config.metadata.resource_version = Some(version.to_owned());
+                annotation(&config)
+            });
+            assert_ne!(first, second);
+        }
     }
 
     #[test]

@@ -178,8 +178,8 @@ async fn ensure_no_other_reboots(connection: &Connection) -> anyhow::Result<()> 
     else {
         return Ok(());
     };
-    let other = match node_op.parent_upgrade() {
-        Some(upgrade) => format!("{}/{upgrade}", Kind::Upgrade.resource()),
+    let other = match node_op.parent() {
+        Some(parent) => parent.to_string(),
         None => node_op.to_string(),
     };
     let watch = connection

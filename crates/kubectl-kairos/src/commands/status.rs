@@ -29,6 +29,7 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     rules: &[
         ("nodeops.operator.kairos.io", "get"),
         ("nodeopupgrades.operator.kairos.io", "get list"),
+        ("nodeconfigs.operator.kairos.io", "get list"),
         ("osartifacts.build.kairos.io", "get"),
     ],
 };
@@ -39,6 +40,7 @@ pub(crate) const OVERVIEW_PERMISSIONS: Permissions = Permissions {
     rules: &[
         ("nodeops.operator.kairos.io", "list"),
         ("nodeopupgrades.operator.kairos.io", "list"),
+        ("nodeconfigs.operator.kairos.io", "list"),
         ("osartifacts.build.kairos.io", "list"),
         ("nodes", "list"),
     ],
@@ -47,7 +49,8 @@ pub(crate) const OVERVIEW_PERMISSIONS: Permissions = Permissions {
 /// Arguments of `status`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatusArguments {
-    /// A NodeOpUpgrade, NodeOp or OSArtifact, as NAME or KIND/NAME. Without it, all are listed.
+    /// A NodeOpUpgrade, NodeConfig, NodeOp or OSArtifact, as NAME or KIND/NAME. Without it, all are
+    /// listed.
     #[arg(value_name = "NAME")]
     object: Option<String>,
     /// Watch until it finishes, and exit with 1 if it fails. Without NAME, watches the only
@@ -145,10 +148,11 @@ pub(crate) async fn run(
 
 /// Prints nothing if a list fails, because a script would take a part for the whole.
 async fn print_overview_as_json(connection: &Connection, scope: Scope) -> anyhow::Result<ExitCode> {
-    let mut items = Vec::new();
-    for &kind in ObjectKind::ALL {
-        items.extend(find::list_unparsed(connection, kind, scope).await?);
+    let listing = find::list_all(connection, scope).await;
+    if let Some(error) = listing.error {
+        return Err(error);
     }
+    let mut items: Vec<_> = listing.objects.into_iter().map(|(_, item)| item).collect();
     // As in the table, an upgrade stands for its NodeOps.
     items.retain(|item| !item.labels().contains_key(LABEL_NODEOPUPGRADE));
     let nodes: Vec<Value> = connection
@@ -168,22 +172,16 @@ async fn print_overview(connection: &Connection, scope: Scope) -> anyhow::Result
         width: terminal::width(),
         max_lines: Some(2),
     });
-    let lists = ObjectKind::ALL
-        .iter()
-        .map(|&kind| find::list(connection, kind, scope));
-    let (lists, nodes) = tokio::join!(futures::future::join_all(lists), connection.nodes());
-    let mut objects = Vec::new();
-    let mut first_error = None;
-    for list in lists {
-        match list {
-            Ok(list) => objects.extend(list),
-            Err(error) => first_error = first_error.or(Some(error)),
-        }
-    }
+    let (listing, nodes) = tokio::join!(find::list_all(connection, scope), connection.nodes());
+    let objects: Vec<Object> = listing
+        .objects
+        .into_iter()
+        .map(|(kind, object)| Object::new(kind, object))
+        .collect();
     if !objects.is_empty() {
         print(&overview::objects(&objects, scope, wrap, Timestamp::now()))?;
         print(&[String::new()])?;
-    } else if first_error.is_none() {
+    } else if listing.error.is_none() {
         note(&match scope {
             Scope::Cluster => "No operations or builds found.\n".to_owned(),
             Scope::Namespace => format!(
@@ -196,5 +194,5 @@ async fn print_overview(connection: &Connection, scope: Scope) -> anyhow::Result
     print(&overview::versions(&nodes, wrap))?;
     print(&overview::next_boots(&nodes))?;
     print(&overview::fallbacks(&nodes))?;
-    first_error.map_or(Ok(ExitCode::SUCCESS), Err)
+    listing.error.map_or(Ok(ExitCode::SUCCESS), Err)
 }

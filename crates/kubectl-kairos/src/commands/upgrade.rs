@@ -1,6 +1,6 @@
 //! `kubectl kairos upgrade IMAGE`: creates or edits an upgrade, and watches it.
 
-mod edit;
+pub(super) mod edit;
 pub(crate) mod from_build;
 mod others;
 

@@ -14,7 +14,7 @@ use crate::output::text::{Severity, Wrap, one_line, wrapped_table};
 use crate::render::summary::abbreviate_names;
 use crate::state::inventory::{kairos_version, other_boot_state};
 use crate::state::object::{Object, Scope};
-use crate::state::operation::age;
+use crate::state::operation::{Kind, age};
 
 /// Returns one row per object. The NodeOp of an upgrade is represented by the upgrade.
 pub(crate) fn objects(
@@ -25,7 +25,7 @@ pub(crate) fn objects(
 ) -> Vec<String> {
     let rows = objects.iter().filter_map(|object| {
         let (phase, progress, message) = match object {
-            Object::Operation(operation) if operation.parent_upgrade().is_some() => return None,
+            Object::Operation(operation) if operation.has_parent(Kind::Upgrade) => return None,
             Object::Operation(operation) => {
                 let done = operation.counts().done;
                 (operation.phase_label(), done, operation.message())
@@ -143,7 +143,6 @@ mod tests {
 
     use super::*;
     use crate::state::object::ObjectKind;
-    use crate::state::operation::Kind;
     use crate::testing::{artifact, at, cluster_node, operation, plain};
 
     #[test]

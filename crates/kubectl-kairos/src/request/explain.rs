@@ -15,6 +15,14 @@ use crate::request::rbac::Permissions;
 #[error("{0}")]
 pub(crate) struct Inaccessible(String);
 
+/// Returns `None` instead of an [`Inaccessible`] error.
+pub(crate) fn if_accessible<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+    match result {
+        Err(error) if error.is::<Inaccessible>() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// An object no longer has the version that a write expects.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -44,7 +52,7 @@ pub(crate) fn explain(
             Inaccessible(format!("{cause}. {}", permissions.remedy(namespace))).into()
         }
         ErrorKind::NotFound if !is_missing_object(status) => Inaccessible(format!(
-            "{cause}. Install kairos-operator in this cluster first."
+            "{cause}. Install kairos-operator in this cluster first, or update it and its CRDs."
         ))
         .into(),
         _ if status.is_already_exists() => {

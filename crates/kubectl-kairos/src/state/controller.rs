@@ -36,7 +36,7 @@ impl Controller {
         if !object.is_reconciled() {
             return Some(match object.kind() {
                 ObjectKind::Operation(Kind::NodeOp) => Self::NodeOp,
-                ObjectKind::Operation(Kind::Upgrade) => Self::Upgrade,
+                ObjectKind::Operation(Kind::Upgrade | Kind::Config) => Self::Upgrade,
                 ObjectKind::Artifact => Self::Artifact,
             });
         }
@@ -52,7 +52,7 @@ impl Controller {
         match object.kind() {
             _ if object.is_finished() => &[],
             ObjectKind::Operation(Kind::NodeOp) => &[Self::NodeOp],
-            ObjectKind::Operation(Kind::Upgrade) => &[Self::Upgrade, Self::NodeOp],
+            ObjectKind::Operation(Kind::Upgrade | Kind::Config) => &[Self::Upgrade, Self::NodeOp],
             ObjectKind::Artifact => &[Self::Artifact],
         }
     }
@@ -101,7 +101,7 @@ pub(crate) fn may_restart_controllers(object: &Object, now: Timestamp) -> bool {
     let Object::Operation(operation) = object else {
         return false;
     };
-    let stops_pods = operation.kind == Kind::Upgrade
+    let stops_pods = operation.kind != Kind::NodeOp
         || operation.spec.reboot_on_success
         || operation.spec.drain_options.enabled == Some(true);
     let status = &operation.status;

@@ -23,15 +23,18 @@ pub(crate) enum ObjectKind {
 }
 
 impl ObjectKind {
-    /// All kinds, in the order in which a name is looked up. An upgrade and its NodeOp share a
-    /// name, so the upgrade comes first.
+    /// All kinds, in the order in which a name is looked up. A NodeOp has the name of its upgrade
+    /// or NodeConfig, so these come first.
     pub(crate) const ALL: &[Self] = &[
         Self::Operation(Kind::Upgrade),
+        Self::CONFIG,
         Self::Operation(Kind::NodeOp),
         Self::Artifact,
     ];
-    /// NodeOpUpgrade and NodeOp.
-    pub(crate) const OPERATIONS: &[Self] = Self::ALL.split_at(2).0;
+    /// NodeConfig. The other kinds work without its CRD, and without the permission to read it.
+    pub(crate) const CONFIG: Self = Self::Operation(Kind::Config);
+    /// All kinds but OSArtifact.
+    pub(crate) const OPERATIONS: &[Self] = Self::ALL.split_at(3).0;
 
     /// Returns the singular resource name for kubectl.
     pub(crate) fn resource(self) -> &'static str {

@@ -1,11 +1,12 @@
-//! NodeOps and NodeOpUpgrades, whose statuses have the same fields. Pure.
+//! NodeOps, NodeOpUpgrades and NodeConfigs, whose statuses have the same fields. Pure.
 
 use std::fmt;
 use std::process::ExitCode;
 
+use api_types::NodeConfig;
 use api_types::attention::Attention;
 use api_types::conditions::{Reason, has_finished, types};
-use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODEOPUPGRADE};
+use api_types::names::{ANNOTATION_RETRY_NODES, LABEL_NODECONFIG, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
     NodeCounts, NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, should_retry,
 };
@@ -24,6 +25,8 @@ use crate::state::spec::OperationSpec;
 pub(crate) enum Kind {
     /// A NodeOpUpgrade.
     Upgrade,
+    /// A NodeConfig.
+    Config,
     /// A NodeOp.
     NodeOp,
 }
@@ -33,6 +36,7 @@ impl Kind {
     pub(crate) fn resource(self) -> &'static str {
         match self {
             Self::Upgrade => "nodeopupgrade",
+            Self::Config => "nodeconfig",
             Self::NodeOp => "nodeop",
         }
     }
@@ -41,12 +45,26 @@ impl Kind {
     pub(crate) fn api_resource(self) -> ApiResource {
         match self {
             Self::Upgrade => ApiResource::erase::<NodeOpUpgrade>(&()),
+            Self::Config => ApiResource::erase::<NodeConfig>(&()),
             Self::NodeOp => ApiResource::erase::<NodeOp>(&()),
         }
     }
 }
 
-/// A NodeOp or a NodeOpUpgrade.
+/// The upgrade or the NodeConfig that has created a NodeOp. Displays as `KIND/NAME`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Parent<'a> {
+    pub kind: Kind,
+    name: &'a str,
+}
+
+impl fmt::Display for Parent<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}", self.kind.resource(), self.name)
+    }
+}
+
+/// A NodeOp, a NodeOpUpgrade or a NodeConfig.
 #[derive(Clone, Debug)]
 pub(crate) struct Operation {
     pub kind: Kind,
@@ -94,7 +112,7 @@ impl Operation {
             retry.is_some() && accepted.is_some_and(|accepted| accepted.retry.as_ref() != retry);
         match self.status.phase {
             Some(UpgradePhase::Completed | UpgradePhase::Failed) => {
-                self.kind == Kind::Upgrade && (is_edited || is_retried)
+                self.kind != Kind::NodeOp && (is_edited || is_retried)
             }
             _ => is_edited && self.reported_blocker().is_some(),
         }
@@ -132,15 +150,43 @@ impl Operation {
 
     /// Returns `true` if a matching node that joins now would get the operation.
     pub(crate) fn includes_new_nodes(&self) -> bool {
-        self.spec.include_new_nodes && self.new_nodes_excluded().is_none()
+        (self.kind == Kind::Config || self.spec.include_new_nodes)
+            && self.new_nodes_excluded().is_none()
     }
 
-    /// Returns the name of the NodeOpUpgrade that created this NodeOp.
-    pub(crate) fn parent_upgrade(&self) -> Option<&String> {
+    /// Returns the upgrade or the NodeConfig that has created this NodeOp.
+    pub(crate) fn parent(&self) -> Option<Parent<'_>> {
         if self.kind != Kind::NodeOp {
             return None;
         }
-        self.metadata.labels.as_ref()?.get(LABEL_NODEOPUPGRADE)
+        let labels = self.metadata.labels.as_ref()?;
+        [
+            (Kind::Upgrade, LABEL_NODEOPUPGRADE),
+            (Kind::Config, LABEL_NODECONFIG),
+        ]
+        .into_iter()
+        .find_map(|(kind, label)| {
+            let name = labels.get(label)?;
+            Some(Parent { kind, name })
+        })
+    }
+
+    /// Returns `true` for a NodeOp that an object of this kind has created.
+    pub(crate) fn has_parent(&self, kind: Kind) -> bool {
+        self.parent().is_some_and(|parent| parent.kind == kind)
+    }
+
+    /// Adds what the status of a NodeConfig leaves to its NodeOp.
+    pub(crate) fn add_nodes(&mut self, node_op: Self) {
+        let status = &mut self.status;
+        let nodes = node_op.status;
+        status.node_statuses = nodes.node_statuses;
+        status.summary = nodes.summary.or(status.summary.take());
+        status.start_time = nodes.start_time;
+        status.completion_time = nodes.completion_time;
+        status.rollout = nodes.rollout;
+        status.preview = nodes.preview;
+        self.unreadable = self.unreadable.take().or(node_op.unreadable);
     }
 
     /// Returns a copy of the upgrade whose entries and counts describe the recovery systems.
@@ -200,7 +246,8 @@ impl Operation {
             .accepted
             .as_ref()
             .is_some_and(|accepted| accepted.deferral == Some(Deferral::NodeFailed));
-        if self.counts().failed == 0 || is_edit_deferred || self.status.covered_by.is_some() {
+        let has_no_failed_node = self.counts().failed == 0 || self.status.node_statuses.is_empty();
+        if has_no_failed_node || is_edit_deferred || self.status.covered_by.is_some() {
             return Some(self.message().to_owned());
         }
         // If a retry cannot help, the failed node's message names the edit that can.

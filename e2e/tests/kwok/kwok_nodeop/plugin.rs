@@ -211,7 +211,7 @@ async fn status_shows_steps_and_pause() {
         assert!(output.stdout.contains(expected), "{output:?}");
     }
     let output = kairos(&world, &["status", "other"]).await;
-    let missing = "no nodeopupgrade or nodeop or osartifact named other";
+    let missing = "no nodeopupgrade or nodeconfig or nodeop or osartifact named other";
     assert!(output.stderr.contains(missing), "{output:?}");
 }
 

@@ -1,4 +1,4 @@
-//! What the arguments of `upgrade` change in an existing upgrade, and whether they may. Pure.
+//! What the arguments change in an upgrade or a NodeConfig, and whether they may. Pure.
 
 use anyhow::{bail, ensure};
 use api_types::agent::OverridableCheck;
@@ -15,7 +15,7 @@ use crate::state::spec::OperationSpec;
 
 /// Returns the spec after the edit. Each field of `requested` replaces that of `before`, and null
 /// removes it.
-pub(super) fn edited_spec(before: &Value, requested: &Value) -> OperationSpec {
+pub(crate) fn edited_spec(before: &Value, requested: &Value) -> OperationSpec {
     let mut spec = before.as_object().cloned().unwrap_or_default();
     // `allow` and `force` turn off checks, and were meant for the previous image.
     if requested["image"] != before["image"] {
@@ -41,7 +41,7 @@ pub(super) fn edited_spec(before: &Value, requested: &Value) -> OperationSpec {
 }
 
 /// Returns a line for each field that differs.
-pub(super) fn differences(before: &Value, after: &Value) -> Vec<String> {
+pub(crate) fn differences(before: &Value, after: &Value) -> Vec<String> {
     let patch = operator_runtime::merge_patch::difference(before, after);
     let mut lines: Vec<String> = patch
         .iter()
@@ -60,6 +60,8 @@ fn shown(field: &str, value: &Value) -> String {
     match value {
         _ if field == "nodeSelector" => selector::describe(value),
         Value::Null => "not set".to_owned(),
+        // A cloud config may contain passwords.
+        _ if field == "cloudConfig" => "inline text".to_owned(),
         Value::String(text) => text.clone(),
         other => other.to_string(),
     }
@@ -67,7 +69,7 @@ fn shown(field: &str, value: &Value) -> String {
 
 /// Returns the line that says which nodes a spec selects. `nodes` is `None` if they cannot be
 /// listed.
-pub(super) fn selection(spec: &OperationSpec, nodes: Option<&[Node]>) -> String {
+pub(crate) fn selection(spec: &OperationSpec, nodes: Option<&[Node]>) -> String {
     let count = match nodes {
         Some(nodes) => {
             let selected = nodes.iter().filter(|node| selects(spec, node)).count();
