@@ -1,12 +1,12 @@
 //! Prints the Pod logs of operations and builds, each line prefixed with its node or step.
 
 use std::collections::BTreeMap;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use api_types::PodExt as _;
 use api_types::names::{CONTAINER_NAME, LABEL_NODEOP};
-use futures::{AsyncBufReadExt as _, AsyncReadExt as _};
+use futures::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, Stream, StreamExt as _};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, LogParams};
 use kube::{Api, ResourceExt as _};
@@ -31,6 +31,10 @@ const MAX_LINE_BYTES: u64 = 1024 * 1024;
 /// silence, which is common in builds, so this allows for two hours.
 const MAX_RECONNECTS: usize = 60;
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+/// Maximum number of logs that are opened while an earlier one is printed.
+const MAX_OPENED: usize = 20;
+
+type Log = Pin<Box<dyn AsyncBufRead>>;
 
 /// The log of one container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +51,7 @@ pub(crate) struct Source {
 
 /// Whether to wait for further output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+enum Mode {
     Snapshot,
     /// Stream until the container exits.
     Follow,
@@ -162,36 +166,69 @@ fn artifact_sources(artifact: &Artifact) -> Vec<Source> {
         .collect()
 }
 
-/// Prints a log, and reopens it if the stream breaks. Fails only if stdout cannot be written.
-pub(crate) async fn print_log(
+/// Prints what these logs have so far, one after the other.
+pub(crate) async fn print_in_order(
     connection: &Connection,
-    source: &Source,
-    mode: Mode,
-) -> anyhow::Result<Outcome> {
-    let Source {
-        prefix,
-        pod,
-        container,
-        ..
-    } = source;
+    sources: impl Stream<Item = Source>,
+) -> anyhow::Result<Vec<Outcome>> {
+    let mut logs = pin!(open_ahead(connection, sources));
+    let mut outcomes = Vec::new();
+    while let Some((source, opened)) = logs.next().await {
+        outcomes.push(print_log(connection, &source, Mode::Snapshot, opened).await?);
+    }
+    Ok(outcomes)
+}
+
+/// Opens several logs at once, because each takes a round trip to its node. Only the log that is
+/// being printed is read, so memory does not depend on their sizes. A log that fails to open is
+/// tried again in its turn, because a pager may have blocked the plugin past the timeout.
+fn open_ahead(
+    connection: &Connection,
+    sources: impl Stream<Item = Source>,
+) -> impl Stream<Item = (Source, Option<Log>)> {
+    sources
+        .map(move |source| async move {
+            let opened = open(connection, &source, Mode::Snapshot).await;
+            (source, opened.ok())
+        })
+        .buffered(MAX_OPENED)
+}
+
+/// Prints a log until its container exits.
+pub(crate) async fn follow(connection: &Connection, source: &Source) -> anyhow::Result<Outcome> {
+    print_log(connection, source, Mode::Follow, None).await
+}
+
+async fn open(connection: &Connection, source: &Source, mode: Mode) -> anyhow::Result<Log> {
     let api: Api<Pod> = connection.api();
     let parameters = LogParams {
-        container: Some(container.clone()),
+        container: Some(source.container.clone()),
         follow: mode == Mode::Follow,
         ..LogParams::default()
     };
+    let what = format!("read the log of Pod {}", source.pod);
+    let call = api.log_stream(&source.pod, &parameters);
+    Ok(Box::pin(connection.call(what, call).await?))
+}
+
+/// Prints a log, and reopens it if the stream breaks. Fails only if stdout cannot be written.
+async fn print_log(
+    connection: &Connection,
+    source: &Source,
+    mode: Mode,
+    mut opened: Option<Log>,
+) -> anyhow::Result<Outcome> {
+    let Source { prefix, pod, .. } = source;
     let mut printed = 0_u64;
     let mut reconnects = 0;
     let error = loop {
-        let what = format!("read the log of Pod {pod}");
-        let stream = match connection
-            .call(what, api.log_stream(pod, &parameters))
-            .await
-        {
-            Ok(stream) => stream,
-            Err(error) => break error,
+        let mut stream = match opened.take() {
+            Some(stream) => stream,
+            None => match open(connection, source, mode).await {
+                Ok(stream) => stream,
+                Err(error) => break error,
+            },
         };
-        let mut stream = pin!(stream);
         let mut read = 0;
         let error = loop {
             let mut line = Vec::new();
@@ -255,10 +292,11 @@ fn has_started(pod: &Pod) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use fake_apiserver::{ApiServer, Reply};
     use serde_json::json;
 
     use super::*;
-    use crate::testing::{artifact, at, node, operation};
+    use crate::testing::{PERMISSIONS, artifact, at, node, operation};
 
     fn pod(name: &str, job: &str, state: &str, second: u8) -> Pod {
         serde_json::from_value(json!({
@@ -290,6 +328,35 @@ mod tests {
         ];
         let expected = ["first", "second"].map(|pod| ("worker-1", pod.to_owned()));
         assert_eq!(logs(&operation("Running", &nodes), &pods), expected);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn logs_are_opened_at_once_but_keep_their_order() {
+        let server = ApiServer::start(|call| {
+            let number: u64 = call.name().parse().unwrap();
+            let code = if number == 7 { 404 } else { 200 };
+            Reply::Later(Duration::from_millis(1000 - number), code, json!(number))
+        });
+        let connection = Connection::with_client(server.client(), PERMISSIONS);
+        let sources = futures::stream::iter(0..100).map(|number: u64| Source {
+            label: String::new(),
+            prefix: String::new(),
+            pod: number.to_string(),
+            pod_uid: None,
+            container: String::new(),
+        });
+        let mut logs = pin!(open_ahead(&connection, sources));
+        for number in 0..100 {
+            let (_, opened) = logs.next().await.unwrap();
+            assert_eq!(opened.is_some(), number != 7);
+            if let Some(mut log) = opened {
+                let mut text = String::new();
+                log.read_to_string(&mut text).await.unwrap();
+                assert_eq!(text, number.to_string());
+            }
+        }
+        assert_eq!(server.requests().len(), 100);
+        assert_eq!(server.max_in_flight(), MAX_OPENED);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _};
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::follow::Poller;
-use crate::client::pod_logs::{self, Mode, Outcome, Source};
+use crate::client::pod_logs::{self, Outcome, Source};
 use crate::client::upgrades;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
@@ -63,17 +63,22 @@ pub(crate) async fn run(
     )
     .await?;
     let object = find::object(&connection, &name, ObjectKind::ALL).await?;
-    let (mode, streams) = match (arguments.follow, &object) {
-        (false, _) => (Mode::Snapshot, 1),
-        (true, Object::Operation(_)) => (Mode::Follow, MAX_STREAMS),
+    let streams = match &object {
+        Object::Operation(_) => MAX_STREAMS,
         // Steps run one after the other, and their logs should read that way.
-        (true, Object::Artifact(_)) => (Mode::Follow, 1),
+        Object::Artifact(_) => 1,
     };
     let (sender, receiver) = mpsc::channel(streams);
-    let printing = receiver
-        .map(async |source| pod_logs::print_log(&connection, &source, mode).await)
-        .buffer_unordered(streams)
-        .try_collect::<Vec<Outcome>>();
+    let printing = async {
+        if !arguments.follow {
+            return pod_logs::print_in_order(&connection, receiver).await;
+        }
+        receiver
+            .map(async |source| pod_logs::follow(&connection, &source).await)
+            .buffer_unordered(streams)
+            .try_collect::<Vec<Outcome>>()
+            .await
+    };
     let discovering = discover(&connection, object, arguments, sender);
     let (object, outcomes) = tokio::try_join!(discovering, printing)?;
     if let Object::Artifact(artifact) = &object
@@ -102,10 +107,12 @@ pub(crate) async fn run(
     if outcomes.iter().all(|outcome| *outcome == Outcome::Empty) {
         note(&format!("the logs of {object} are empty"));
     }
-    Ok(match mode {
-        _ if outcomes.contains(&Outcome::Unreadable) => ExitCode::FAILURE,
-        Mode::Follow => object.exit_code(),
-        Mode::Snapshot => ExitCode::SUCCESS,
+    Ok(if outcomes.contains(&Outcome::Unreadable) {
+        ExitCode::FAILURE
+    } else if arguments.follow {
+        object.exit_code()
+    } else {
+        ExitCode::SUCCESS
     })
 }
 

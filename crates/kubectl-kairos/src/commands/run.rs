@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::client::connection::Connection;
 use crate::client::follow::Follower;
-use crate::client::pod_logs::{self, Mode};
+use crate::client::pod_logs::{self, Source};
 use crate::client::upgrades;
 use crate::client::watch::watch;
 use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
@@ -286,11 +286,10 @@ async fn follow(
             .map(|(name, _)| name.clone())
             .collect();
         if finished.len() > shown.len() {
-            for source in pod_logs::operation_sources(connection, &operation).await? {
-                if finished.contains(&source.label) && !shown.contains(&source.label) {
-                    pod_logs::print_log(connection, &source, Mode::Snapshot).await?;
-                }
-            }
+            let mut sources = pod_logs::operation_sources(connection, &operation).await?;
+            sources
+                .retain(|Source { label, .. }| finished.contains(label) && !shown.contains(label));
+            pod_logs::print_in_order(connection, futures::stream::iter(sources)).await?;
             shown = finished;
         }
         if operation.is_finished() {
