@@ -6,6 +6,7 @@ pub(crate) mod connection;
 pub(crate) mod files;
 pub(crate) mod find;
 pub(crate) mod follow;
+mod gzip;
 pub(crate) mod kubeconfig;
 pub(crate) mod pod_logs;
 pub(crate) mod registry;

@@ -17,7 +17,7 @@ use operator_runtime::names::is_object_name;
 use operator_runtime::{shutdown, untrusted};
 use serde_json::Value;
 
-use crate::client::kubeconfig;
+use crate::client::{gzip, kubeconfig};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
 use crate::output::text::shell_words;
@@ -38,6 +38,8 @@ const INTERRUPTED: u8 = 130;
 #[derive(Clone)]
 pub(crate) struct Connection {
     clients: Clients,
+    /// The kubeconfig's `disable-compression`.
+    disable_compression: bool,
     server: String,
     namespace: String,
     permissions: Permissions,
@@ -101,6 +103,7 @@ impl Connection {
         Ok(Self {
             server,
             namespace: namespace.to_owned(),
+            disable_compression: config.disable_compression,
             clients: Clients::from_config(config)?,
             permissions,
             flags: flags.clone(),
@@ -115,6 +118,7 @@ impl Connection {
                 api: client.clone(),
                 without_retry: client,
             },
+            disable_compression: false,
             server: String::new(),
             namespace: "default".to_owned(),
             permissions,
@@ -176,7 +180,11 @@ impl Connection {
 
     /// Returns all nodes of the cluster.
     pub(crate) async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
-        let api: Api<Node> = Api::all(self.client().clone());
+        let mut client = self.client().clone();
+        if !self.disable_compression {
+            client = gzip::accepting(client);
+        }
+        let api: Api<Node> = Api::all(client);
         let all = ListParams::default();
         self.call("list nodes", untrusted::list(&api, &all)).await
     }
