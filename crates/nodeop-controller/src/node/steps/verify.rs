@@ -5,6 +5,7 @@ use api_types::agent::UpgradeCode;
 use api_types::names::WATCHDOG_CONTAINER;
 use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::{Node, Pod};
+use kairos_host::version::KubernetesMinor;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
@@ -173,24 +174,19 @@ fn warn_of_other_kubelet(node: &Node, entry: &mut NodeStatus) {
     let installed = || {
         let (code, version) = entry.report.as_ref()?.split_once(' ')?;
         let (_, rest) = version.split_once('-')?;
-        let minor = kubernetes_minor(rest)?;
+        let minor = KubernetesMinor::parse(&rest[rest.rfind("v1.")?..])?;
         (code == UpgradeCode::Upgraded.to_string()).then_some(minor)
     };
-    if let Some((installed, running)) = installed().zip(kubernetes_minor(node.kubelet_version()))
+    let running = KubernetesMinor::parse(node.kubelet_version());
+    if let Some((installed, running)) = installed().zip(running)
         && installed != running
     {
         let message = format!(
-            "The image has Kubernetes 1.{installed}, but the kubelet reports 1.{running}. Look for \
+            "The image has Kubernetes {installed}, but the kubelet reports {running}. Look for \
              another Kubernetes binary in /usr/local on the node."
         );
         set_warning(entry, NodeReason::KubeletVersionDiffers, Some(&message));
     }
-}
-
-/// Returns 37 for a text that ends in a version such as `v1.37.1+k3s1`.
-fn kubernetes_minor(text: &str) -> Option<u16> {
-    let (_, rest) = text.rsplit_once("v1.")?;
-    rest.split('.').next()?.parse().ok()
 }
 
 /// Returns `true` if the node has to be uncordoned before its verification. A graceful shutdown
