@@ -6,6 +6,7 @@
 //! module uses libyaml too: parsers of YAML 1.2 accept and reject other files.
 
 mod declared;
+mod rejection;
 mod tree;
 
 use std::borrow::Cow;
@@ -14,6 +15,7 @@ use std::fmt;
 use serde_json::Value;
 
 pub use declared::{BOOT_STAGES, File, SshKey, Step, boot_order, steps};
+pub use rejection::{Rejection, check_for_boot};
 
 /// kairos-agent skips larger files.
 pub const MAX_BYTES: usize = (2 << 20) - 1;

@@ -1,5 +1,5 @@
-//! Tests `logs`, `status --watch` and `rollback` against a stub API server. These tests run the
-//! binary, because they are about what reaches stdout and stderr.
+//! Tests `logs`, `status --watch`, `configure` and `rollback` against a stub API server. They run
+//! the binary, because they are about what reaches stdout and stderr.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
@@ -203,6 +203,47 @@ fn upgrade_logs_include_recovery_stage() {
         let expected = "worker-1: wrote active.img\nworker-1 (recovery): wrote recovery.img\n";
         assert_eq!(output.stdout, expected, "{output:?}");
     }
+}
+
+/// Serves the NodeConfig `c`, whose status describes the previous content for the first reads.
+fn edited_node_config() -> impl FnMut(&str) -> String {
+    let mut outdated = 0..5;
+    move |path| match path {
+        _ if path.contains("/nodeconfigs/c") => {
+            let (observed, phase) = outdated.next().map_or((2, "Failed"), |_| (1, "Running"));
+            let status = json!({"phase": phase, "observedGeneration": observed, "nodeOpName": "c"});
+            let metadata = json!({"name": "c", "generation": 2});
+            let spec = json!({"cloudConfig": "password: hunter2"});
+            json!({"metadata": metadata, "spec": spec, "status": status}).to_string()
+        }
+        _ if path.contains("/nodeops/c") => object("c", &completed("job")),
+        _ if path.contains("/pods?") => pods("job"),
+        _ if path.contains("/log") => "wrote the file".to_owned(),
+        _ => json!({"metadata": {}, "items": []}).to_string(),
+    }
+}
+
+#[test]
+fn configure_reports_result_of_its_own_content() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "runcmd: [echo hunter2]").unwrap();
+    let command = format!("configure c -f {}", file.path().display());
+    let output = kairos(&command, edited_node_config());
+    for line in ["nodeconfig/c edited", "nodeconfig/c: Failed", "worker-1"] {
+        assert!(output.stdout.contains(line), "{output:?}");
+    }
+    assert!(!output.stdout.contains("Running"), "{output:?}");
+    assert_eq!(output.code, Some(1));
+
+    let dry_run = kairos(&format!("{command} --dry-run=client"), |_| String::new());
+    assert!(dry_run.stdout.contains("name: nodeop-c-"), "{dry_run:?}");
+    assert!(!format!("{output:?}{dry_run:?}").contains("hunter2"));
+}
+
+#[test]
+fn logs_of_node_config_come_from_its_node_op() {
+    let output = kairos("logs nodeconfig/c", edited_node_config());
+    assert_eq!(output.stdout, "worker-1: wrote the file\n", "{output:?}");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use anyhow::{bail, ensure};
 use api_types::NodeConfig;
 use api_types::nodeconfig::MAX_NAME_LENGTH;
-use kairos_host::cloud_config;
+use kairos_host::cloud_config::{self, Rejection};
 use kube::ResourceExt as _;
 use operator_runtime::merge_patch::difference;
 use operator_runtime::names::is_object_name;
@@ -88,18 +88,14 @@ fn config_name(text: &str) -> anyhow::Result<String> {
 fn read_cloud_config(path: &Path) -> anyhow::Result<String> {
     // YAML reads both line ends alike, so a checkout on Windows must not reboot the nodes.
     let text = files::read_text_or_stdin(path)?.replace("\r\n", "\n");
-    let problem = if text.trim().is_empty() {
-        "is empty. To remove the file from the nodes, replace spec.cloudConfigRef of the \
-         NodeConfig with cloudConfig: \"\""
-            .to_owned()
-    } else if text.len() > MAX_BYTES {
-        "is larger than 1 MiB, the limit of a Secret".to_owned()
-    } else if let Err(mistake) = cloud_config::parse(&text) {
-        mistake.to_string()
-    } else {
-        return Ok(text);
-    };
-    bail!("the cloud config {problem}. Nothing was changed.")
+    ensure!(
+        text.len() <= MAX_BYTES,
+        "the cloud config is larger than 1 MiB, the limit of a Secret. Nothing was changed."
+    );
+    if let Err(Rejection { cause, next_step }) = cloud_config::check_for_boot(&text) {
+        bail!("the cloud config {cause}. Nothing was changed. {next_step}");
+    }
+    Ok(text)
 }
 
 /// Returns the fields of the spec that the arguments set. A null value removes the field.

@@ -141,12 +141,15 @@ fn encodings_and_line_ends_give_same_text() {
 
 #[test]
 fn mistakes_are_named_but_not_quoted() {
-    let largest = format!("#{}", "a".repeat(MAX_BYTES - 1));
+    let largest = format!("name: {}", "a".repeat(MAX_BYTES - 6));
     assert!(read(largest.as_bytes()).is_ok());
     for (text, expected) in [
         ("", "is empty"),
         ("\u{feff}\r\n", "is empty"),
         ("a: b\n\tpasswd: hunter2", "not valid YAML in line 2"),
+        ("#cloud-config\n", "is empty"),
+        ("k3s: {token: hunter2}", "config.yaml.d"),
+        ("stages: {hunter2: []}", "a stage that no boot runs"),
         ("users: hunter2", "needs a list for users in line 1"),
         ("a: b\n---\npasswd: hunter2", "continues in line"),
         (&format!("{largest}a"), "larger than 1 MiB"),
