@@ -4,6 +4,7 @@ mod after_last_node;
 mod apps;
 mod at_most_once;
 mod commands;
+mod content_hash;
 mod control_plane;
 mod cordons;
 mod deletions;
