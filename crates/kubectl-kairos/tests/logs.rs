@@ -205,13 +205,17 @@ fn upgrade_logs_include_recovery_stage() {
     }
 }
 
-/// Serves the NodeConfig `c`, whose status describes the previous content for the first reads.
+/// Serves the NodeConfig `c`, whose status describes the previous content, then the replacement of
+/// its NodeOp, and then a failure.
 fn edited_node_config() -> impl FnMut(&str) -> String {
-    let mut outdated = 0..5;
+    let mut reads = 0..;
     move |path| match path {
         _ if path.contains("/nodeconfigs/c") => {
-            let (observed, phase) = outdated.next().map_or((2, "Failed"), |_| (1, "Running"));
-            let status = json!({"phase": phase, "observedGeneration": observed, "nodeOpName": "c"});
+            let status = match reads.next().unwrap() {
+                0..4 => json!({"phase": "Running", "observedGeneration": 1, "nodeOpName": "c"}),
+                4..6 => json!({"phase": "Pending", "observedGeneration": 2, "message": "Waiting."}),
+                _ => json!({"phase": "Failed", "observedGeneration": 2, "nodeOpName": "c"}),
+            };
             let metadata = json!({"name": "c", "generation": 2});
             let spec = json!({"cloudConfig": "password: hunter2"});
             json!({"metadata": metadata, "spec": spec, "status": status}).to_string()
@@ -233,6 +237,7 @@ fn configure_reports_result_of_its_own_content() {
         assert!(output.stdout.contains(line), "{output:?}");
     }
     assert!(!output.stdout.contains("Running"), "{output:?}");
+    assert_eq!(output.stderr.matches("Waiting.").count(), 1, "{output:?}");
     assert_eq!(output.code, Some(1));
 
     let dry_run = kairos(&format!("{command} --dry-run=client"), |_| String::new());

@@ -144,16 +144,31 @@ pub(crate) async fn run(
     if arguments.detach {
         return Ok(ExitCode::SUCCESS);
     }
-    // Until then, the status shows the previous content, which may be about to complete.
-    let mut follower = Follower::new(&connection, Kind::Config, name, Verbosity::Silent);
-    while is_outdated(&follower.next().await?) {}
+    await_rollout(&connection, name).await?;
     let exit_code = watch(&connection, ObjectKind::CONFIG, name).await?;
     secret::prune(&connection, name).await;
     Ok(exit_code)
 }
 
-fn is_outdated(config: &Operation) -> bool {
-    config.status.observed_generation < config.metadata.generation
+/// Waits until the current spec has a NodeOp or a result. Before that, the status may show the
+/// previous content, which may be about to complete.
+async fn await_rollout(connection: &Connection, name: &str) -> anyhow::Result<()> {
+    let mut follower = Follower::new(connection, Kind::Config, name, Verbosity::Silent);
+    let mut shown = String::new();
+    loop {
+        let config = follower.next().await?;
+        if config.status.observed_generation < config.metadata.generation {
+            continue;
+        }
+        if config.status.node_op_name.is_some() || config.is_finished() {
+            return Ok(());
+        }
+        // The previous NodeOp may need minutes to release its nodes.
+        if config.message() != shown {
+            config.message().clone_into(&mut shown);
+            note(&shown);
+        }
+    }
 }
 
 /// Writes the Secret and the NodeConfig, and returns the lines that say what has changed.
