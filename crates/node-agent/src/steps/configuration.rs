@@ -78,7 +78,7 @@ pub enum Step {
 /// # Errors
 ///
 /// - `check` and `arm` fail if the node cannot run the watchdog or save its configuration, or if
-///   the watchdog of another operation does not end.
+///   the watchdog of another operation does not end, or has restored only a part of the files.
 /// - `arm` and `confirm` fail if the node has undone the change.
 /// - `cancel` fails unless the node has all its previous files, and has needed no reboot for that.
 pub fn run(args: &ConfigurationArgs, container: &Container<'_>) -> Result<StepResult, Failure> {
@@ -118,7 +118,8 @@ fn check(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Fail
         format!("it has no {command}")
     } else {
         wait_for_verified_upgrade(container, &host);
-        return wait_for_other_change(args, container, &host);
+        wait_for_other_change(args, container, &host)?;
+        return require_complete_restore(&host);
     };
     let cause = format!("The node cannot undo a change, because {cause}.");
     Err(Failure::new(cause, WITHOUT_FALLBACK))
@@ -155,6 +156,21 @@ fn wait_for_other_change(
     Err(other_watchdog())
 }
 
+/// A new copy would replace the old one with the damage. Using the old one again would undo
+/// whatever an administrator has done since.
+fn require_complete_restore(host: &HostRoot) -> Result<(), Failure> {
+    let notes = Notes::for_configuration(host);
+    if notes.find(Note::Incomplete).is_some() && host.exists(SAVED) {
+        let cause = "The node has undone only a part of an earlier change.";
+        return Err(Failure::new(cause, &complete_restore()));
+    }
+    Ok(())
+}
+
+fn complete_restore() -> String {
+    format!("Restore the rest from the only good copy in {SAVED}, and then delete that directory.")
+}
+
 /// Returns the NodeOp whose change the node's watchdog guards.
 fn guarded_owner(host: &HostRoot) -> Option<String> {
     match Plan::read(host).ok()??.change {
@@ -176,12 +192,15 @@ fn arm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Failur
         Some(Marker::Armed | Marker::Confirmed) => {}
         None => {
             wait_for_other_watchdog(container, &host)?;
+            require_complete_restore(&host)?;
             let probe = try_watchdog(container, &host, &commands, &agent)?;
             save(args, &host, &commands, &probe).map_err(|error| not_saved(&error))?;
         }
     }
+    // The hook of an earlier Pod guards what its command has done.
+    let has_hook = host.exists(&format!("{OEM}/{HOOK}"));
     let started = start(args, container, &host, &commands);
-    if started.is_err() {
+    if started.is_err() && !has_hook {
         // Only a running watchdog removes its hook, which could otherwise act weeks later.
         hooks::remove(&host, HOOK);
     }
@@ -406,7 +425,7 @@ fn wait_for_restore(
     let (restored, next_step) = match notes.find(Note::Incomplete) {
         Some(_) => (
             "could restore only a part of its previous configuration",
-            format!("Restore the rest from {SAVED} first: a retry replaces this only good copy."),
+            complete_restore(),
         ),
         None if notes.find(Note::Problem).is_none() => return Ok(()),
         None => (

@@ -8,7 +8,8 @@ use crate::{LIMIT, STEP};
 
 const KEPT: &str = "usr/local/.kairos/configuration";
 const SETTING: &str = "usr/local/.state/etc-rancher.bind/k3s/config.yaml";
-const ADDED: &str = "oem/91_added.yaml";
+/// It is no cloud config, so the change needs only one boot.
+const ADDED: &str = "oem/added.conf";
 const CRASH: &str = "[ $now -lt 180 ] || kill -9 0\n";
 
 /// Returns a node that has no watchdog.
@@ -238,8 +239,50 @@ fn incomplete_restore_keeps_its_copy() {
         for step in ["confirm", "cancel"] {
             let message = machine.step(step, OWNER).unwrap_err();
             assert!(message.contains("only a part"), "{message}");
-            assert!(message.contains("a retry replaces"), "{message}");
+            assert!(message.contains("only good copy"), "{message}");
         }
+    }
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn only_good_copy_is_never_replaced() {
+    let machine = changed("0 joined");
+    machine.write("etc/kairos-release", "KAIROS_VERSION=v1\n");
+    machine.write("usr/bin/sh", "");
+    machine.break_command("rsync", "case $* in *etc-rancher*) exit 11 ;; esac");
+    machine.watch();
+    machine.break_command("rsync", "");
+    for step in ["check", "arm"] {
+        let message = machine.step(step, "default/retry@2").unwrap_err();
+        assert!(message.contains("only good copy"), "{message}");
+    }
+    assert_eq!(machine.read(&format!("{KEPT}/saved/{SETTING}")), "good");
+    fs::remove_dir_all(machine.path(KEPT).join("saved")).unwrap();
+    for step in ["check", "arm"] {
+        assert_eq!(machine.step(step, "default/retry@2"), Ok(()));
+    }
+}
+
+/// The command has filled `/oem` and failed, and its Job starts another Pod.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn further_pod_that_fails_leaves_watchdog_armed() {
+    let machine = changed("0 absent");
+    machine.write(&format!("{CONFIG}.new/in-the-way"), "");
+    assert!(machine.step("arm", OWNER).is_err());
+    machine.boot();
+    assert!(!has_change(&machine));
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn watchdog_that_never_starts_leaves_no_hook() {
+    let machine = node();
+    machine.break_command("systemctl", "[ $1 != restart ] || exit 1");
+    for _pod in 0..2 {
+        assert!(machine.step("arm", OWNER).is_err());
+        assert!(!machine.path(CONFIG).exists());
     }
 }
 
