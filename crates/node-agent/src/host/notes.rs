@@ -13,6 +13,8 @@ use std::path::Path;
 
 use api_types::agent::CONFIGURATION_DIRECTORY;
 use kairos_host::root::HostRoot;
+use rustix::fs::OFlags;
+use rustix::io::Errno;
 use strum::{Display, EnumIter, EnumString};
 
 use crate::host::files::unless_missing;
@@ -112,12 +114,15 @@ impl<'a> Notes<'a> {
         spare_directory(self.directory)
     }
 
-    /// Returns the path of a note on the node, if it exists.
+    /// Returns the path of a note on the node, unless it is known to be missing.
     pub(crate) fn find(&self, note: Note) -> Option<String> {
-        [&self.spare_directory(), self.directory]
-            .into_iter()
-            .map(|directory| format!("{directory}/{note}"))
-            .find(|path| self.host.exists(path))
+        let paths = [&self.spare_directory(), self.directory].map(|at| format!("{at}/{note}"));
+        let may_exist = |path: &&String| {
+            let error = self.host.open_file(path, OFlags::PATH).err();
+            !matches!(error, Some(Errno::NOENT | Errno::NOTDIR))
+        };
+        let existing = paths.iter().find(|path| self.host.exists(path));
+        existing.or_else(|| paths.iter().find(may_exist)).cloned()
     }
 
     /// Returns the text of a note, which is empty if the note is missing or cannot be read.

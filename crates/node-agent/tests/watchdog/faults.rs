@@ -260,6 +260,55 @@ mod persistent_partition {
     }
 }
 
+mod lost_notes {
+    use super::*;
+
+    /// Makes each read of a note fail with an I/O error, until the note is replaced.
+    fn damage(machine: &Machine, note: &str) {
+        fs::remove_file(machine.path(note)).ok();
+        std::os::unix::fs::symlink("x".repeat(300), machine.path(note)).unwrap();
+    }
+
+    #[test]
+    fn boot_with_unreadable_count_is_last() {
+        let machine = upgraded("0 absent");
+        damage(&machine, &format!("{NOTES}/boots"));
+        machine.write("event", CRASH);
+        let (_, output) = machine.boot();
+        assert!(output.contains("cannot read the note boots"), "{output}");
+        assert_eq!(machine.boot().0, System::Previous);
+    }
+
+    #[test]
+    fn unreadable_verification_verifies_nothing() {
+        let note = format!("{NOTES}/verification");
+        let [unreadable, garbled] = [(); 2].map(|()| upgraded("0 unverified"));
+        damage(&unreadable, &note);
+        garbled.write(&note, "d\0n");
+        for machine in [unreadable, garbled] {
+            let (_, output) = machine.boot();
+            assert!(output.contains("cannot read the note verif"), "{output}");
+            assert_has_fallen_back(&machine, &output);
+        }
+    }
+
+    /// Otherwise, each boot would pass for that of the command, in which nothing times out.
+    #[test]
+    #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+    fn configuration_without_count_is_restored() {
+        let note = "usr/local/.kairos/configuration/boots";
+        let [unreadable, garbled] = [(); 2].map(|()| changed("0 claimed"));
+        damage(&unreadable, note);
+        garbled.write(note, "\0\0");
+        for machine in [unreadable, garbled] {
+            machine.boot();
+            assert!(!has_change(&machine));
+            let message = machine.step("confirm", OWNER).unwrap_err();
+            assert!(message.contains("has lost the count"), "{message}");
+        }
+    }
+}
+
 mod gateway {
     use super::*;
 

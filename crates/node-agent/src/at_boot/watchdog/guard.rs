@@ -91,6 +91,9 @@ impl<'a> Guard<'a> {
 
     /// Returns what the watchdog guards in this boot, and counts the boot against an image.
     pub(super) fn start(&self) -> Subject {
+        if self.notes.find(Note::Verification).is_some() && self.notes.verification().is_none() {
+            self.report_unreadable(Note::Verification);
+        }
         match self.plan.change {
             Change::Configuration { .. } if self.is_boot_of_command() => {
                 Subject::ConfigurationBeforeReboot
@@ -112,16 +115,28 @@ impl<'a> Guard<'a> {
     /// once more after a fallback, because a stage may have been writing or the power may have
     /// failed.
     pub(super) fn restore_at_boot(&self) -> anyhow::Result<()> {
-        if self.obsolete().is_none() && restores_at_boot(self.count_boot()) {
-            self.begin_restore(match self.notes.find(Note::Hung) {
-                Some(_) => Problem::Hung,
-                None => Problem::Restarted,
-            })?;
+        if self.obsolete().is_none()
+            && let Some(problem) = self.problem_at_boot()
+        {
+            self.begin_restore(problem)?;
         }
         [Marker::Cancelled, Marker::Restoring]
             .into_iter()
             .find(|marker| self.has(*marker))
             .map_or(Ok(()), |marker| self.finish_restore(marker))
+    }
+
+    /// Counts this boot, and returns why the node gives a configuration up, if it does.
+    fn problem_at_boot(&self) -> Option<Problem> {
+        // Arming has recorded the boot of the command.
+        if self.notes.read(Note::Boots).trim().is_empty() {
+            self.report_unreadable(Note::Boots);
+            return Some(Problem::Uncounted);
+        }
+        restores_at_boot(self.count_boot()).then(|| match self.notes.find(Note::Hung) {
+            Some(_) => Problem::Hung,
+            None => Problem::Restarted,
+        })
     }
 
     /// The Node comes first, because another upgrade may start while it is being read.
@@ -238,8 +253,10 @@ impl<'a> Guard<'a> {
         }
     }
 
+    /// Without the note, a later boot has already restored the configuration.
     fn is_boot_of_command(&self) -> bool {
-        self.notes.read(Note::Boots).lines().next() == Some(&self.boot_id)
+        let boots = self.notes.read(Note::Boots);
+        boots.lines().next().is_none_or(|boot| boot == self.boot_id)
     }
 
     /// Returns `Break` if the process has to end.
@@ -414,10 +431,15 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// Records this boot, and returns the number of recorded ones. A node that cannot record its
-    /// boots could crash in a loop, so each counts as the last one of an image.
+    /// Records this boot, and returns the number of recorded ones. A node that cannot record or
+    /// read its boots could crash in a loop, so each counts as the last one of an image.
     fn count_boot(&self) -> usize {
         let mut boots = self.notes.read(Note::Boots);
+        let path = self.notes.find(Note::Boots);
+        if path.is_some_and(|path| self.host.read_text(&path).is_err()) {
+            self.report_unreadable(Note::Boots);
+            boots = "unknown\n".repeat(MAX_BOOTS - 1);
+        }
         if !boots.lines().any(|boot| boot == self.boot_id) {
             boots = format!("{boots}{}\n", self.boot_id);
         }
@@ -481,6 +503,12 @@ impl<'a> Guard<'a> {
             Change::Configuration { .. } => ("configuration", "restores the previous one"),
         };
         format!("this node {problem} with its new {change}, and {remedy}")
+    }
+
+    fn report_unreadable(&self, note: Note) {
+        self.print(&format!(
+            "cannot read the note {note}, so assuming the worst"
+        ));
     }
 
     /// Prints an error after which the action goes on.

@@ -134,6 +134,9 @@ pub enum Problem {
     /// Like [`Self::Restarted`], and the timer has caused a restart.
     #[strum(to_string = "has hung early in its boot")]
     Hung,
+    /// The note with the boots of a configuration cannot be read.
+    #[strum(to_string = "has lost the count of its boots")]
+    Uncounted,
     /// The timeout of the verification has expired while a late stage was running.
     #[strum(to_string = "has not finished the stages of its boot")]
     Unfinished,
