@@ -11,8 +11,11 @@
 //!   +-------------------(timeout)---------------+--> restoring --(next boot)--> restored
 //! ```
 
+mod single_files;
+
 use std::ffi::{OsStr, OsString};
-use std::fs;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
@@ -21,8 +24,10 @@ use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use strum::{Display, EnumIter, IntoEnumIterator as _};
 
+use crate::host::declared::ORIGINALS;
 use crate::host::files::OEM;
 use crate::host::{hooks, image_files, notes, plan};
+pub(crate) use single_files::save_declared;
 
 /// The configuration from before the change, with the same paths as on the node.
 pub(crate) const SAVED: &str = "/usr/local/.kairos/configuration/saved";
@@ -36,6 +41,8 @@ const EXCLUDED: [&str; 5] = [
     image_files::HOOK,
     notes::SPARE_DIRECTORY,
 ];
+/// Their subdirectories have the links that enable extensions. The large images are left out.
+const EXTENSIONS: [&str; 2] = ["var/lib/kairos/extensions", "var/lib/kairos/confexts"];
 
 /// The state of a NodeOp's change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter)]
@@ -74,9 +81,18 @@ impl Marker {
 
 /// Copies the configuration to [`SAVED`]. `commands` are those of the node.
 pub(crate) fn save(host: &HostRoot, commands: &Commands) -> anyhow::Result<()> {
-    // Without it, a restore would keep the files that the command adds there.
+    // Without these directories, a restore would keep the files that the command adds there.
     fs::create_dir_all(host.join(hooks::SECOND_DIRECTORY))?;
-    mirror(commands, &host.join("/"), &host.join(SAVED), None)
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(host.join(ORIGINALS))?;
+    for directory in EXTENSIONS {
+        // Older versions of Kairos lack the parent.
+        drop(fs::create_dir(host.join(directory)));
+    }
+    mirror(commands, &host.join("/"), &host.join(SAVED), None)?;
+    save_declared(host, commands)
 }
 
 /// Makes the configuration equal to [`SAVED`]. This may be interrupted and repeated. On a full
@@ -84,8 +100,11 @@ pub(crate) fn save(host: &HostRoot, commands: &Commands) -> anyhow::Result<()> {
 pub(crate) fn restore(host: &HostRoot, commands: &Commands) -> anyhow::Result<()> {
     let [root, saved, rejected] = ["/", SAVED, REJECTED].map(|path| host.join(path));
     ensure!(saved.is_dir(), "{SAVED} is missing");
+    // The directories were saved earlier, so they have the last word.
+    let files = single_files::restore(host, commands);
     mirror(commands, &saved, &root, Some(&rejected))
         .or_else(|_| mirror(commands, &saved, &root, None))
+        .and(files)
 }
 
 /// Makes the configuration below the root `to` equal to that below the root `from`. Keeps what it
@@ -106,6 +125,9 @@ fn mirror(
                 .into_iter()
                 .chain(EXCLUDED.map(|name| format!("--exclude=/{name}").into()))
                 .collect();
+        if EXTENSIONS.contains(&directory) {
+            arguments.push("--exclude=/*.raw".into());
+        }
         if let Some(backup) = backup.map(|root| root.join(directory)) {
             fs::create_dir_all(&backup)?;
             arguments.extend(["--backup".into(), "--backup-dir".into(), backup.into()]);
@@ -132,10 +154,15 @@ fn directories(root: &Path) -> Vec<String> {
         .map(|name| format!("{}/{name}", image_files::STATE))
         .collect();
     in_etc.sort_unstable();
-    [OEM, hooks::SECOND_DIRECTORY]
-        .map(str::to_owned)
-        .into_iter()
-        .chain(in_etc)
-        .filter(|directory| root.join(directory).is_dir())
-        .collect()
+    [
+        OEM,
+        hooks::SECOND_DIRECTORY,
+        ORIGINALS.trim_start_matches('/'),
+    ]
+    .into_iter()
+    .chain(EXTENSIONS)
+    .map(str::to_owned)
+    .chain(in_etc)
+    .filter(|directory| root.join(directory).is_dir())
+    .collect()
 }

@@ -120,10 +120,18 @@ impl<'a> Guard<'a> {
         {
             self.begin_restore(problem)?;
         }
+        self.save_declared_files();
         [Marker::Cancelled, Marker::Restoring]
             .into_iter()
             .find(|marker| self.has(*marker))
             .map_or(Ok(()), |marker| self.finish_restore(marker))
+    }
+
+    fn save_declared_files(&self) {
+        if self.has(Marker::Armed) {
+            self.tolerate(configuration::save_declared(self.host, &self.commands));
+            self.environment.machine.sync(&self.host.join(PERSISTENT));
+        }
     }
 
     /// Counts this boot, and returns why the node gives a configuration up, if it does.
@@ -284,7 +292,11 @@ impl<'a> Guard<'a> {
             Action::FallBack(problem) => return self.fall_back(problem).map(ControlFlow::Break),
             Action::Restore => return self.restore_without_reboot().map(ControlFlow::Break),
             Action::Retire(reason) => return self.retire(reason).map(ControlFlow::Break),
-            Action::Exit => return Ok(ControlFlow::Break(())),
+            Action::Exit => {
+                // In the next boot, a step may run before our hook.
+                self.save_declared_files();
+                return Ok(ControlFlow::Break(()));
+            }
         }
         Ok(ControlFlow::Continue(()))
     }
