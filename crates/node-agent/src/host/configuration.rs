@@ -19,13 +19,13 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use api_types::agent::MARKER_DIRECTORY;
+use api_types::agent::{CONFIGURATION_DIRECTORY, MARKER_DIRECTORY};
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use strum::{Display, EnumIter, IntoEnumIterator as _};
 
 use crate::host::declared::ORIGINALS;
-use crate::host::files::OEM;
+use crate::host::files::{OEM, remove_file};
 use crate::host::{hooks, image_files, notes, plan};
 pub(crate) use single_files::save_declared;
 
@@ -95,6 +95,44 @@ pub(crate) fn save(host: &HostRoot, commands: &Commands) -> anyhow::Result<()> {
     save_declared(host, commands)
 }
 
+/// Returns the options with which rsync selects what a boot reads from `/oem`. That partition is
+/// too small for a copy of everything.
+pub(super) fn rescue_filter() -> impl Iterator<Item = String> {
+    let included = ["*/", "*.yaml", "*.yml", "/grub*"];
+    excludes()
+        .chain(included.map(|pattern| format!("--include={pattern}")))
+        .chain(["--exclude=*".to_owned()])
+}
+
+fn excludes() -> impl Iterator<Item = String> {
+    EXCLUDED.iter().map(|name| format!("--exclude=/{name}"))
+}
+
+/// Writes the saved files of `/oem` back to that partition, for `rescue.sh`. The copy is a batch
+/// file of rsync, because Kairos would run plain copies, whatever their directory is.
+pub(crate) fn save_rescue_copy(host: &HostRoot, commands: &Commands) -> anyhow::Result<()> {
+    let directory = host.join(&notes::spare_directory(CONFIGURATION_DIRECTORY));
+    fs::create_dir_all(&directory)?;
+    let copy = directory.join(notes::Note::RescueCopy.to_string());
+    let saved = host.join(SAVED);
+    let mut arguments: Vec<OsString> = rescue_filter().map(OsString::from).collect();
+    arguments.extend([
+        "--archive".into(),
+        "--only-write-batch".into(),
+        copy.clone().into(),
+        saved.join("oem/").into(),
+        // rsync only compares with this destination, so the batch has all files.
+        saved.join("nothing/").into(),
+    ]);
+    rsync(commands, &arguments)?;
+    remove_file(&copy.with_added_extension("sh"))
+}
+
+fn rsync(commands: &Commands, arguments: &[OsString]) -> anyhow::Result<()> {
+    let arguments: Vec<&dyn AsRef<OsStr>> = arguments.iter().map(|word| word as _).collect();
+    commands.run("rsync", &arguments)
+}
+
 /// Makes the configuration equal to [`SAVED`]. This may be interrupted and repeated. On a full
 /// disk, it gives up the rejected files.
 pub(crate) fn restore(host: &HostRoot, commands: &Commands) -> anyhow::Result<()> {
@@ -123,7 +161,7 @@ fn mirror(
             ["--archive", "--acls", "--xattrs", "--checksum", "--delete"]
                 .map(OsString::from)
                 .into_iter()
-                .chain(EXCLUDED.map(|name| format!("--exclude=/{name}").into()))
+                .chain(excludes().map(OsString::from))
                 .collect();
         if EXTENSIONS.contains(&directory) {
             arguments.push("--exclude=/*.raw".into());
@@ -133,8 +171,7 @@ fn mirror(
             arguments.extend(["--backup".into(), "--backup-dir".into(), backup.into()]);
         }
         arguments.extend([source.into(), target.into()]);
-        let arguments: Vec<&dyn AsRef<OsStr>> = arguments.iter().map(|word| word as _).collect();
-        commands.run("rsync", &arguments)
+        rsync(commands, &arguments)
     };
     let mut result = Ok(());
     for directory in directories(from) {

@@ -53,6 +53,10 @@ pub(crate) enum Note {
     TimedBoots,
     /// Exists if the timer has reset the machine.
     Hung,
+    /// The saved cloud configs of `/oem`, for a boot without the persistent partition.
+    RescueCopy,
+    /// Exists if such a boot has put them back.
+    Rescued,
 }
 
 /// Whether the operator has verified a node that has joined with a new image.

@@ -7,6 +7,10 @@
 //! A boot that hangs before systemd never starts that unit. So the hook also starts a *timer*, in
 //! the first stage, where only a shell is at hand. The timer undoes nothing: it resets the machine,
 //! and the boot loader or the watchdog counts that boot like any other that has failed.
+//!
+//! A NodeOp's watchdog lives on the persistent partition, which a change may keep from being
+//! mounted. Its hook then runs the *rescue* script, which restores just enough of `/oem` for the
+//! next boot to have that partition again.
 
 use anyhow::Context as _;
 use api_types::agent::CONFIGURATION_DIRECTORY;
@@ -18,6 +22,7 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use strum::EnumIter;
 
+use crate::host::configuration::rescue_filter;
 use crate::host::files::OEM;
 use crate::host::notes::{IMAGE_DIRECTORY, Note, Notes, spare_directory};
 
@@ -41,6 +46,8 @@ pub(crate) const PERSISTENT_BINARY: &str = "/usr/local/.kairos/node-agent";
 
 /// The script of the timer. [`Plan::to_timer`] sets its variables.
 const TIMER: &str = include_str!("boot_timer.sh");
+/// The rescue script. [`rescue_script`] sets its variables.
+const RESCUE: &str = include_str!("rescue.sh");
 /// The least time that a boot gets to reach systemd, which is the least `fallbackAfterSeconds`.
 const MIN_TIMER_SECONDS: u32 = 300;
 
@@ -287,10 +294,23 @@ ExecStart=/bin/sh -c 'exec {binary} watchdog watch'
         let unit = self.to_unit().trim_end().replace('\n', "\n            ");
         let plan = self.to_json();
         let binary = self.change.binary();
-        let restore = match self.change {
-            Change::Image { .. } => String::new(),
+        let (rescue, restore) = match self.change {
+            Change::Image { .. } => (String::new(), String::new()),
             Change::Configuration { .. } => {
-                format!("        - test ! -e {binary} || {binary} watchdog boot\n")
+                let script = rescue_script().trim_end().replace('\n', "\n            ");
+                let file = format!(
+                    "
+        - path: {RUNTIME_DIRECTORY}/rescue.sh
+          permissions: 0600
+          content: |
+            {script}"
+                );
+                let commands = format!(
+                    "        - test ! -e {binary} || {binary} watchdog boot
+        - sh {RUNTIME_DIRECTORY}/rescue.sh
+"
+                );
+                (file, commands)
             }
         };
         format!(
@@ -313,13 +333,25 @@ stages:
         - path: {RUNNING_PLAN}
           permissions: 0600
           content: |
-            {plan}
+            {plan}{rescue}
       commands:
         - mkdir -p {UNIT_DIRECTORY}/sysinit.target.wants
         - ln -sf ../{UNIT} {UNIT_DIRECTORY}/sysinit.target.wants/
 {restore}"
         )
     }
+}
+
+fn rescue_script() -> String {
+    let notes = spare_directory(CONFIGURATION_DIRECTORY);
+    let (copy, rescued) = (Note::RescueCopy, Note::Rescued);
+    let filter = rescue_filter().collect::<Vec<_>>().join(" ");
+    format!(
+        "binary={PERSISTENT_BINARY} files={RUNTIME_DIRECTORY}/files/\n\
+         copy={notes}/{copy} rescued={notes}/{rescued}\n\
+         filter='{filter}'\n\
+         {RESCUE}"
+    )
 }
 
 /// The hook of format 1 has no plan, but passes the result of the trial to a shell script.

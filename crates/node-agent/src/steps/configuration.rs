@@ -316,6 +316,7 @@ fn start(
     write_atomically(&boots, format!("{}\n", host.boot_id()?).as_bytes())
         .and_then(|()| notes.clear_spare())
         .context("failed to record the boot")?;
+    configuration::save_rescue_copy(host, commands).context("failed to copy /oem")?;
     fs::create_dir_all(host.join(RUNTIME_DIRECTORY))?;
     write_atomically(&host.join(RUNNING_PLAN), plan.to_json().as_bytes())?;
     fs::write(host.join(UNIT_DIRECTORY).join(UNIT), plan.to_unit())?;

@@ -136,6 +136,9 @@ impl<'a> Guard<'a> {
 
     /// Counts this boot, and returns why the node gives a configuration up, if it does.
     fn problem_at_boot(&self) -> Option<Problem> {
+        if self.notes.find(Note::Rescued).is_some() {
+            return Some(Problem::Unmounted);
+        }
         // Arming has recorded the boot of the command.
         if self.notes.read(Note::Boots).trim().is_empty() {
             self.report_unreadable(Note::Boots);
@@ -230,10 +233,14 @@ impl<'a> Guard<'a> {
 
     /// Returns `true` if the plan is that of a NodeOp, whose change is known to be in this state.
     fn has(&self, marker: Marker) -> bool {
+        self.marker() == Some(marker)
+    }
+
+    fn marker(&self) -> Option<Marker> {
         let Change::Configuration { owner } = &self.plan.change else {
-            return false;
+            return None;
         };
-        Marker::read(self.host, owner).is_ok_and(|found| found == Some(marker))
+        Marker::read(self.host, owner).ok()?
     }
 
     fn has_other_image(&self, slot: Slot) -> bool {
@@ -371,19 +378,29 @@ impl<'a> Guard<'a> {
             let hook = format!("/{directory}/{HOOK}");
             self.change(&hook, |hook| unless_missing(fs::remove_file(hook)))
         };
+        // Without the marker, these notes are those of the next NodeOp.
+        if self.marker().is_some() {
+            self.remove_note(Note::RescueCopy);
+            self.remove_note(Note::Rescued);
+        }
         self.tolerate(remove(hooks::SECOND_DIRECTORY));
         remove(OEM)?;
         // Only the timer reads this note, which would leave a directory in the /oem of every node.
-        if let Some(count) = self.notes.find(Note::TimedBoots) {
-            self.tolerate(self.change(&count, |count| {
-                fs::remove_file(count)?;
+        self.remove_note(Note::TimedBoots);
+        Ok(())
+    }
+
+    /// Removes a note from `/oem`.
+    fn remove_note(&self, note: Note) {
+        if let Some(path) = self.notes.find(note) {
+            self.tolerate(self.change(&path, |note| {
+                fs::remove_file(note)?;
                 // These fail if the directories have other notes.
-                let directories = count.ancestors().skip(1).take(2);
+                let directories = note.ancestors().skip(1).take(2);
                 directories.for_each(|directory| drop(fs::remove_dir(directory)));
                 Ok(())
             }));
         }
-        Ok(())
     }
 
     /// Decides to restore and reboot. Fails if a Pod has confirmed the change since the last

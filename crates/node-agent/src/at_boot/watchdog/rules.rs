@@ -134,6 +134,9 @@ pub enum Problem {
     /// Like [`Self::Restarted`], and the timer has caused a restart.
     #[strum(to_string = "has hung early in its boot")]
     Hung,
+    /// The hook has found no watchdog in an earlier boot.
+    #[strum(to_string = "has not mounted its persistent partition")]
+    Unmounted,
     /// The note with the boots of a configuration cannot be read.
     #[strum(to_string = "has lost the count of its boots")]
     Uncounted,
