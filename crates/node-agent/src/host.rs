@@ -7,6 +7,7 @@
 //! | `notes` | what the watchdog remembers across boots, and reports to the steps |
 //! | `configuration` | saves and restores the configuration around a NodeOp's change |
 //! | `declared`, `config_check` | find the node's cloud configs, and ask its kairos-agent about one |
+//! | `late_stages` | whether the stages `boot` and `network` have ended |
 //! | `image_files` | gives the previous image its files in persistent directories back |
 //! | `last_upgrade` | records what the last upgrade has left in the slots |
 //! | `datastore` | decides whether the previous image can read the node's datastore |
@@ -23,6 +24,7 @@ pub(crate) mod files;
 pub(crate) mod hooks;
 pub(crate) mod image_files;
 pub(crate) mod last_upgrade;
+pub(crate) mod late_stages;
 pub(crate) mod log;
 pub(crate) mod notes;
 pub(crate) mod passive_boot;

@@ -6,15 +6,18 @@
 //! | --- | --- |
 //! | [`rules`] | decides, without I/O. The cluster model runs the same code |
 //! | `guard` | observes the node, and performs the actions |
+//! | `judge`, `evidence` | decide whether a changed cloud config has worked |
 //! | `cluster` | reads the Node |
 //! | `gateway` | checks whether a default route leads anywhere |
 //! | `fallback` | checks and selects the previous image, with GRUB or systemd-boot |
 //! | `machine` | the uptime, SIGTERM, syncs and the reset, which tests replace |
 
 mod cluster;
+mod evidence;
 mod fallback;
 mod gateway;
 mod guard;
+mod judge;
 mod machine;
 pub mod rules;
 

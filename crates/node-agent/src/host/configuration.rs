@@ -11,6 +11,7 @@
 //!   +-------------------(timeout)---------------+--> restoring --(next boot)--> restored
 //! ```
 
+pub(crate) mod cloud_configs;
 mod single_files;
 
 use std::ffi::{OsStr, OsString};

@@ -26,7 +26,7 @@ pub(super) const IMAGE_DIRECTORY: &str = "/usr/local/.kairos/rollback-watchdog";
 /// Where the watchdog reports the [`Gateway`] in this boot, if its plan needs one.
 pub(crate) const GATEWAY_REPORT: &str = "/run/rollback-watchdog/network";
 /// Maximum number of characters from a note in a message.
-const MAX_QUOTED_CHARACTERS: usize = 200;
+const MAX_QUOTED_CHARACTERS: usize = 400;
 
 /// A note. Its file has this name in kebab case.
 #[derive(Clone, Copy, Debug, Display, EnumIter)]
@@ -47,7 +47,7 @@ pub(crate) enum Note {
     Problem,
     /// Exists if the restore has failed for some files.
     Incomplete,
-    /// The end of the kubelet's log at the time of the fallback.
+    /// The end of the kubelet's log at the time of the fallback, or that of the stages.
     Journal,
     /// The number of boots in which the timer has run.
     TimedBoots,
@@ -57,6 +57,15 @@ pub(crate) enum Note {
     RescueCopy,
     /// Exists if such a boot has put them back.
     Rescued,
+    /// The [`Verification`] of a NodeOp's change by the watchdog, which a confirmation has to wait
+    /// for. Watchdogs of earlier formats have none.
+    Verdict,
+    /// The ID of the boot that the watchdog has ended for the second boot of a cloud config.
+    FirstBoot,
+    /// The late stages that have hung, or were as slow as the timeout, before a NodeOp's change.
+    SlowStages,
+    /// What is wrong with a cloud config, as a sentence.
+    Finding,
 }
 
 /// Whether the operator has verified a node that has joined with a new image.
@@ -154,6 +163,13 @@ impl<'a> Notes<'a> {
     /// Returns `None` unless the node has joined its cluster with the new image.
     pub(crate) fn verification(&self) -> Option<Verification> {
         self.read(Note::Verification).trim().parse().ok()
+    }
+
+    /// Returns `true` if the watchdog has promised a verdict on a NodeOp's change, and is not known
+    /// to have given it.
+    pub(crate) fn awaits_verdict(&self) -> bool {
+        self.find(Note::Verdict).is_some()
+            && self.read(Note::Verdict).trim().parse() != Ok(Verification::Done)
     }
 
     /// Removes both directories, with everything in them.

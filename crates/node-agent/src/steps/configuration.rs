@@ -2,9 +2,9 @@
 //! the reboot. docs/decisions/watchdog.md has the rules.
 //!
 //! `check` runs before the drain. `arm` runs before the command: it saves the configuration, and
-//! starts the rollback watchdog. `confirm` runs after the reboot. `cancel` runs instead if the
-//! NodeOp does not get that far. `host::configuration` explains the marker, by which a change is
-//! never both confirmed and undone.
+//! starts the rollback watchdog. `confirm` runs after the reboot, and waits for the watchdog's
+//! verdict. `cancel` runs instead if the NodeOp does not get that far. `host::configuration`
+//! explains the marker, by which a change is never both confirmed and undone.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -21,15 +21,16 @@ use kairos_host::root::HostRoot;
 
 use crate::host::commands::SYSTEM_PATH;
 use crate::host::configuration::{self, Marker, REJECTED, SAVED};
-use crate::host::files::{OEM, write_atomically, write_executable};
+use crate::host::files::{OEM, remove_file, write_atomically, write_executable};
 use crate::host::hooks;
+use crate::host::late_stages::{self, LATE_STAGES};
 use crate::host::notes::{Note, Notes, Verification};
 use crate::host::plan::{
     Change, HOOK, PERSISTENT_BINARY, Plan, Probe, RUNNING_PLAN, RUNTIME_DIRECTORY, Timeouts, UNIT,
     UNIT_DIRECTORY,
 };
 use crate::steps::Failure;
-use crate::steps::container::Container;
+use crate::steps::container::{Container, exit_at_sigterm};
 use crate::steps::watchdog::{GatewayCheck, Trial, TrialError, wait_for_gateway};
 
 /// The commands of the watchdog that a minimal system may lack.
@@ -37,6 +38,8 @@ const COMMANDS: [&str; 4] = ["sh", "curl", "rsync", "systemctl"];
 const INTERVAL_SECONDS: u32 = 5;
 /// Maximum wait for another watchdog. That of an upgrade ends five minutes after its verification.
 const OTHER_WATCHDOG_SECONDS: u32 = 600;
+/// Maximum wait for the late stages of a node that has just booted.
+const LATE_STAGES_SECONDS: u32 = 300;
 /// Maximum wait for the reboot of a node that is restoring.
 const REBOOT_SECONDS: u32 = 600;
 const CHECK_SPACE: &str = "Check the space on the persistent partition.";
@@ -58,6 +61,10 @@ pub struct ConfigurationArgs {
     /// The NodeOp's fallbackAfterSeconds.
     #[arg(long)]
     pub seconds: u32,
+
+    /// Lets the check pass on a node without Kairos, which the preflight is going to skip.
+    #[arg(long)]
+    pub only_kairos: bool,
 }
 
 /// The steps of the `configuration` subcommand.
@@ -110,13 +117,21 @@ fn check(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Fail
             .iter()
             .any(|directory| host.exists(&format!("{directory}/{command}")))
     };
-    let cause = if !Release::read(&host)?.is_kairos() || !host.exists("oem") {
+    let is_kairos = Release::read(&host)?.is_kairos();
+    if args.only_kairos && !is_kairos {
+        return Ok(());
+    }
+    let cause = if !is_kairos || !host.exists("oem") {
         "it does not run an installed Kairos".to_owned()
     } else if !host.exists("run/systemd/system") {
         "it does not run systemd".to_owned()
     } else if let Some(command) = COMMANDS.into_iter().find(is_missing) {
         format!("it has no {command}")
     } else {
+        // They may still write files that belong in the copy. One that hangs fails nothing.
+        wait_until(container, LATE_STAGES_SECONDS, || {
+            !late_stages::runs_within(&host, args.seconds)
+        });
         wait_for_verified_upgrade(container, &host);
         wait_for_other_change(args, container, &host)?;
         return require_complete_restore(&host);
@@ -284,10 +299,18 @@ fn save(
     DirBuilder::new().mode(0o700).create(&directory)?;
     fs::create_dir(host.join(MARKER_DIRECTORY))?;
     configuration::save(host, commands)?;
-    fs::write(
-        directory.join(Note::Probe.to_string()),
-        serde_json::to_vec(probe)?,
-    )?;
+    let is_slow = |stage: &&str| {
+        late_stages::end(commands, stage).is_none_or(|end| end > args.seconds.into())
+    };
+    let slow: Vec<&str> = LATE_STAGES.into_iter().filter(is_slow).collect();
+    for (note, text) in [
+        (Note::Probe, serde_json::to_string(probe)?),
+        (Note::SlowStages, slow.join("\n")),
+        // Only the binary that this Pod has copied is known to give one.
+        (Note::Verdict, Verification::Pending.to_string()),
+    ] {
+        fs::write(directory.join(note.to_string()), text)?;
+    }
     write_atomically(&host.join(&Marker::Armed.path()), args.owner.as_bytes())?;
     Ok(())
 }
@@ -311,11 +334,7 @@ fn start(
         probe: serde_json::from_str(&notes.read(Note::Probe))
             .context("failed to read the result of the trial")?,
     };
-    // The time and the boots count from the boot in which the command runs.
-    let boots = host.join(DIRECTORY).join(Note::Boots.to_string());
-    write_atomically(&boots, format!("{}\n", host.boot_id()?).as_bytes())
-        .and_then(|()| notes.clear_spare())
-        .context("failed to record the boot")?;
+    restart_trial(host).context("failed to record the boot")?;
     configuration::save_rescue_copy(host, commands).context("failed to copy /oem")?;
     fs::create_dir_all(host.join(RUNTIME_DIRECTORY))?;
     write_atomically(&host.join(RUNNING_PLAN), plan.to_json().as_bytes())?;
@@ -327,7 +346,23 @@ fn start(
     commands.run("systemctl", &[&"restart", &UNIT])
 }
 
+/// The time and the boots count from the boot in which the command has last run.
+fn restart_trial(host: &HostRoot) -> anyhow::Result<()> {
+    let path = |note: Note| host.join(DIRECTORY).join(note.to_string());
+    let boot = format!("{}\n", host.boot_id()?);
+    write_atomically(&path(Note::Boots), boot.as_bytes())?;
+    remove_file(&path(Note::FirstBoot))?;
+    remove_file(&path(Note::Finding))?;
+    if path(Note::Verdict).exists() {
+        let pending = Verification::Pending.to_string();
+        write_atomically(&path(Note::Verdict), pending.as_bytes())?;
+    }
+    Ok(Notes::for_configuration(host).clear_spare()?)
+}
+
 fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Failure> {
+    // The second boot ends this container.
+    exit_at_sigterm()?;
     let host = HostRoot::open(container.host_directory()?)?;
     let marker = || Marker::read(&host, &args.owner);
     let is_armed = || matches!(marker(), Ok(Some(Marker::Armed)));
@@ -336,7 +371,13 @@ fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Fa
         GatewayCheck::Passed | GatewayCheck::Unknown => true,
         GatewayCheck::Lost | GatewayCheck::Unreadable => false,
     };
-    let may_confirm = (0..=args.seconds / 30).any(|_| !is_armed() || has_gateway());
+    // Removing the hook is the documented way to keep a change.
+    let is_unguarded =
+        || Plan::read(&host).is_ok() && guarded_owner(&host).as_ref() != Some(&args.owner);
+    let has_verdict = wait_until(container, watchdog_seconds(args), || {
+        !is_armed() || !Notes::for_configuration(&host).awaits_verdict() || is_unguarded()
+    });
+    let may_confirm = has_verdict && (0..=args.seconds / 30).any(|_| !is_armed() || has_gateway());
     if may_confirm && is_armed() {
         rename_marker(container, &host, Marker::Confirmed);
     }
@@ -347,7 +388,7 @@ fn confirm(args: &ConfigurationArgs, container: &Container<'_>) -> Result<(), Fa
         }
         Some(Marker::Armed) | None => Err(Failure::new(
             format!("The change could not be confirmed in {MARKER_DIRECTORY}."),
-            "Check on the node whether it has the change, and whether its gateway answers.",
+            &format!("Check on the node whether it has the change, and read the log of {UNIT}."),
         )),
     }
 }
@@ -401,6 +442,13 @@ fn undone(args: &ConfigurationArgs, container: &Container<'_>, host: &HostRoot) 
         })
 }
 
+/// Returns how long the watchdog may take in one boot: twice the timeout, and then a reboot.
+fn watchdog_seconds(args: &ConfigurationArgs) -> u32 {
+    args.seconds
+        .saturating_mul(2)
+        .saturating_add(REBOOT_SECONDS)
+}
+
 /// Waits until the watchdog has restored the configuration. If it also reboots, that ends this
 /// wait, because a result before the reboot would let the next control-plane node start.
 ///
@@ -411,12 +459,7 @@ fn wait_for_restore(
     host: &HostRoot,
 ) -> Result<(), Failure> {
     let is_restored = || matches!(Marker::read(host, &args.owner), Ok(Some(Marker::Restored)));
-    // A node without its gateway takes twice the timeout, and then reboots.
-    let seconds = args
-        .seconds
-        .saturating_mul(2)
-        .saturating_add(REBOOT_SECONDS);
-    if !wait_until(container, seconds, is_restored) {
+    if !wait_until(container, watchdog_seconds(args), is_restored) {
         return Err(Failure::new(
             format!("The node has not restored its configuration from {SAVED}."),
             &format!("Read the log of the unit {UNIT} on the node."),
@@ -431,7 +474,7 @@ fn wait_for_restore(
         None if notes.find(Note::Problem).is_none() => return Ok(()),
         None => (
             "has restored its previous configuration",
-            "Correct the change, and replace the NodeOp.".to_owned(),
+            "Correct the change, and apply it again.".to_owned(),
         ),
     };
     if notes.find(Note::Problem).is_none() {
@@ -441,10 +484,14 @@ fn wait_for_restore(
         .find(Note::Journal)
         .map(|path| format!(", and its log is in {path}"))
         .unwrap_or_default();
-    let cause = format!(
-        "The node {} with the change, and {restored}. The rejected files are in {REJECTED}{log}.",
-        notes.quote(Note::Problem)
-    );
+    let problem = match notes.find(Note::Finding) {
+        Some(_) => format!("{} The node", notes.quote(Note::Finding)),
+        None => format!(
+            "The node {} with the change, and",
+            notes.quote(Note::Problem)
+        ),
+    };
+    let cause = format!("{problem} {restored}. The rejected files are in {REJECTED}{log}.");
     Err(StepResult::new(UpgradeCode::FellBack, cause)
         .with_next_step(&next_step)
         .into())

@@ -5,7 +5,8 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{self, ExitCode};
+use std::thread;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -14,6 +15,7 @@ use api_types::names::ENV_HOST_DIR;
 use kairos_host::boot_loader::grub;
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
+use tokio::signal::unix::{SignalKind, signal};
 use walkdir::WalkDir;
 
 use super::Failure;
@@ -181,6 +183,26 @@ pub fn run(
             .with_context(|| format!("failed to write {TERMINATION_LOG}"))?;
     }
     Ok(code.into())
+}
+
+/// Lets SIGTERM end this process, with the exit code that a shell reports for that. The first
+/// process of a container otherwise ignores the signal, and a shutdown waits 90 seconds for it.
+pub(crate) fn exit_at_sigterm() -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("failed to start the runtime")?;
+    let mut terminate = runtime
+        .block_on(async { signal(SignalKind::terminate()) })
+        .context("failed to listen for SIGTERM")?;
+    let wait = move || {
+        runtime.block_on(terminate.recv());
+        process::exit(143);
+    };
+    thread::Builder::new()
+        .spawn(wait)
+        .context("failed to start a thread")?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use std::fs;
 use crate::machine::{CONFIG, Machine, OWNER, SECOND_CONFIG, System};
 use crate::{LIMIT, STEP};
 
-const KEPT: &str = "usr/local/.kairos/configuration";
-const SETTING: &str = "usr/local/.state/etc-rancher.bind/k3s/config.yaml";
+pub(crate) const KEPT: &str = "usr/local/.kairos/configuration";
+pub(crate) const SETTING: &str = "usr/local/.state/etc-rancher.bind/k3s/config.yaml";
 /// It is no cloud config, so the change needs only one boot.
 const ADDED: &str = "oem/added.conf";
 const CRASH: &str = "[ $now -lt 180 ] || kill -9 0\n";
@@ -42,8 +42,9 @@ pub(crate) fn has_change(machine: &Machine) -> bool {
     files[0] == "typo"
 }
 
-fn assert_has_ended(machine: &Machine) {
-    for path in [CONFIG, SECOND_CONFIG, &format!("{KEPT}/saved")] {
+pub(crate) fn assert_has_ended(machine: &Machine) {
+    let saved = format!("{KEPT}/saved");
+    for path in [CONFIG, SECOND_CONFIG, &saved, "oem/.rollback-watchdog"] {
         assert!(!machine.path(path).exists(), "{path}");
     }
 }
@@ -220,7 +221,7 @@ fn power_cut_at_each_write_after_cancellation_ends_restored() {
         assert!(!has_change(&machine), "{cut}");
         assert_has_ended(&machine);
         if !was_cut {
-            assert_eq!(cut - 1, 10);
+            assert_eq!(cut - 1, 12);
             break;
         }
     }
@@ -347,7 +348,9 @@ fn notes_of_timer_survive_restore_but_not_arming() {
     machine.write(&format!("{notes}/timed-boots"), "3\n");
     machine.write("api", "0 claimed\n");
     assert_eq!(machine.step("arm", "default/next@2"), Ok(()));
-    assert!(!machine.path(notes).exists());
+    for note in ["hung", "timed-boots"] {
+        assert!(!machine.path(notes).join(note).exists());
+    }
 }
 
 #[test]
@@ -381,7 +384,7 @@ fn power_cut_at_each_write_ends_restored() {
         assert_has_ended(&machine);
         if !was_cut {
             // Fewer cuts would mean that a write bypasses the fakes.
-            assert_eq!(cut - 1, 21);
+            assert_eq!(cut - 1, 27);
             break;
         }
     }

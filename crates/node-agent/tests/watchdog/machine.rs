@@ -117,10 +117,19 @@ done"#,
     ("ip", r#"cat "$HOST_DIR/neighbors""#),
     ("rsync", r#"exec /usr/bin/rsync "$@""#),
     ("sync", r#"echo "$1" >> "$HOST_DIR/synced""#),
-    ("journalctl", "echo 'failed to run Kubelet: no such flag'"),
+    (
+        "journalctl",
+        r#"case $* in
+*cos-setup-*) for match; do :; done; cat "$HOST_DIR/journal/${match#*=}" ;;
+*) echo 'failed to run Kubelet: no such flag' ;;
+esac"#,
+    ),
     (
         "systemctl",
-        r#"[ "$1" != reboot ] || echo "$now" > "$HOST_DIR/rebooted""#,
+        r#"case $1 in
+reboot) echo "$now" > "$HOST_DIR/rebooted" ;;
+show) [ ! -e "$HOST_DIR/units/$3" ] || cat "$HOST_DIR/units/$3" ;;
+esac"#,
     ),
     // Time advances only here. Kairos clears the boot assessment some time after the watchdog has
     // started.
@@ -287,8 +296,12 @@ impl Machine {
     pub(crate) fn break_command(&self, name: &str, code: &str) {
         self.is_faulty.set(true);
         let (_, usual) = FAKES.iter().find(|(fake, _)| *fake == name).unwrap();
-        self.write("draft", &format!("{FAKE}{code}\n{usual}\n"));
-        let status = Command::new("cp")
+        self.install_command(name, &format!("{code}\n{usual}"));
+    }
+
+    pub(crate) fn install_command(&self, name: &str, code: &str) {
+        self.write("draft", &format!("{FAKE}{code}\n"));
+        let status = Command::new("install")
             .args([self.path("draft"), self.path("bin").join(name)])
             .status();
         assert!(status.unwrap().success());
@@ -343,6 +356,11 @@ impl Machine {
 
     /// Runs the watchdog in a boot of this system.
     pub(crate) fn start(&self, system: &str) -> String {
+        self.start_with(system, || {})
+    }
+
+    /// Like [`Self::start`], with `stages` between the hooks and systemd.
+    pub(crate) fn start_with(&self, system: &str, stages: impl FnOnce()) -> String {
         let before = self.read("proc/sys/kernel/random/boot_id");
         self.write("proc/sys/kernel/random/boot_id", &format!("b{before}"));
         self.write("proc/uptime", "60.00 100.00\n");
@@ -367,6 +385,7 @@ impl Machine {
                 return String::new();
             }
         }
+        stages();
         self.watch()
     }
 
@@ -415,7 +434,7 @@ impl Machine {
         assert!(matches!(process.status.code(), Some(0) | None), "{log}");
         assert_eq!(self.read("endless"), "", "{output}");
         assert!(
-            self.is_faulty.get() || !output.contains("failed"),
+            self.is_faulty.get() || !output.replace("has failed.", "").contains("failed"),
             "{output}"
         );
         output

@@ -3,10 +3,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
+mod cloud_config;
 mod configuration;
 mod faults;
 mod machine;
 mod network;
+mod rescue;
 mod timer;
 mod trusted_boot;
 mod unfinished;

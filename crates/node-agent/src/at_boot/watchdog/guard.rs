@@ -9,6 +9,7 @@
 //! - The power may fail between any two changes, so each is synced before the next, and the hook
 //!   that would repeat them is removed last.
 
+use std::cell::Cell;
 use std::ffi::OsStr;
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -26,11 +27,12 @@ use super::Environment;
 use super::cluster::Node;
 use super::fallback::{Fallback, PreviousImage};
 use super::gateway;
+use super::judge::Judge;
 use super::rules::{
     Action, MAX_BOOTS, NodeState, Observation, Problem, Reason, Subject, Timeouts, Trial,
     restores_at_boot,
 };
-use crate::host::configuration::{self, Marker};
+use crate::host::configuration::{self, Marker, cloud_configs};
 use crate::host::files::{OEM, PERSISTENT, unless_missing, write_atomically};
 use crate::host::hooks;
 use crate::host::notes::{GATEWAY_REPORT, Note, Notes, Verification};
@@ -63,6 +65,8 @@ pub(super) struct Guard<'a> {
     /// The image to guard. `None` for a configuration, and if the upgrade has written none.
     new_image: Option<String>,
     boot_id: String,
+    /// `None` unless a cloud config is on trial in this boot.
+    trial: Cell<Option<Trial>>,
 }
 
 impl<'a> Guard<'a> {
@@ -81,6 +85,7 @@ impl<'a> Guard<'a> {
             notes: plan.change.notes(host),
             new_image: plan.change.new_image(host),
             boot_id: host.boot_id()?,
+            trial: Cell::new(None),
             plan,
         })
     }
@@ -98,7 +103,7 @@ impl<'a> Guard<'a> {
             Change::Configuration { .. } if self.is_boot_of_command() => {
                 Subject::ConfigurationBeforeReboot
             }
-            Change::Configuration { .. } => Subject::Configuration,
+            Change::Configuration { .. } => self.start_trial(),
             Change::Image { loader, .. } => Subject::Image {
                 loader,
                 // The status would take a boot of the previous image for one of the new image.
@@ -109,6 +114,25 @@ impl<'a> Guard<'a> {
                 verification: self.notes.verification(),
             },
         }
+    }
+
+    /// Returns the subject of a boot with a NodeOp's change.
+    fn start_trial(&self) -> Subject {
+        if !self.has(Marker::Armed) || !self.notes.awaits_verdict() {
+            return Subject::Configuration;
+        }
+        let is_second_boot = self.has_booted_again();
+        if !is_second_boot && cloud_configs::changed(self.host).is_ok_and(|all| all.is_empty()) {
+            self.tolerate(self.allow_confirmation());
+            return Subject::Configuration;
+        }
+        self.trial.set(Some(Trial::Running));
+        Subject::CloudConfig { is_second_boot }
+    }
+
+    fn has_booted_again(&self) -> bool {
+        let first = self.notes.read(Note::FirstBoot);
+        !first.is_empty() && first != self.boot_id
     }
 
     /// Restores a configuration early in the boot: after too many boots, after a cancellation, and
@@ -144,7 +168,8 @@ impl<'a> Guard<'a> {
             self.report_unreadable(Note::Boots);
             return Some(Problem::Uncounted);
         }
-        restores_at_boot(self.count_boot()).then(|| match self.notes.find(Note::Hung) {
+        let boots = self.count_boot() - usize::from(self.has_booted_again());
+        restores_at_boot(boots).then(|| match self.notes.find(Note::Hung) {
             Some(_) => Problem::Hung,
             None => Problem::Restarted,
         })
@@ -177,7 +202,11 @@ impl<'a> Guard<'a> {
             gateway,
             obsolete: self.obsolete(),
             fallback_owner,
-            trial: Trial::Passed,
+            trial: match self.trial.get() {
+                Some(verdict @ (Trial::Passed | Trial::Failed)) => verdict,
+                Some(_) => self.judge().progress(),
+                None => Trial::Passed,
+            },
             is_cancelled: self.has(Marker::Cancelled),
             is_upgrading: self
                 .fallback
@@ -295,7 +324,8 @@ impl<'a> Guard<'a> {
             Action::ForgetBoot => {
                 self.write_note(Note::Boots, &self.other_boots());
             }
-            Action::Judge | Action::BootAgain => {}
+            Action::Judge => self.reach_verdict()?,
+            Action::BootAgain => return self.boot_again().map(ControlFlow::Break),
             Action::FallBack(problem) => return self.fall_back(problem).map(ControlFlow::Break),
             Action::Restore => return self.restore_without_reboot().map(ControlFlow::Break),
             Action::Retire(reason) => return self.retire(reason).map(ControlFlow::Break),
@@ -306,6 +336,51 @@ impl<'a> Guard<'a> {
             }
         }
         Ok(ControlFlow::Continue(()))
+    }
+
+    fn judge(&self) -> Judge<'_> {
+        Judge {
+            host: self.host,
+            commands: &self.commands,
+            environment: self.environment,
+        }
+    }
+
+    /// A step may fail in the first boot for want of a file that a later stage writes.
+    fn reach_verdict(&self) -> anyhow::Result<()> {
+        let is_second_boot = self.has_booted_again();
+        let finding = if is_second_boot {
+            self.judge().find_failed_step()
+        } else {
+            self.judge().find_mistake()
+        };
+        if let Some(finding) = finding {
+            self.print(&finding);
+            self.write_note(Note::Finding, &finding);
+            self.trial.set(Some(Trial::Failed));
+            return Ok(());
+        }
+        if is_second_boot {
+            self.allow_confirmation()?;
+        }
+        self.trial.set(Some(Trial::Passed));
+        Ok(())
+    }
+
+    fn allow_confirmation(&self) -> anyhow::Result<()> {
+        let is_written = self.write_note(Note::Verdict, &Verification::Done.to_string());
+        ensure!(is_written, "failed to record the verdict");
+        Ok(())
+    }
+
+    /// Without the note, the node would take each boot for the first one.
+    fn boot_again(&self) -> anyhow::Result<()> {
+        let is_written = self.write_note(Note::FirstBoot, &self.boot_id);
+        ensure!(is_written, "failed to record the first boot");
+        self.remove_note(Note::TimedBoots);
+        self.print("this node boots again, to try what the late stages of this boot have written");
+        self.reboot();
+        Ok(())
     }
 
     /// Undoes the change, and reboots. There is only one attempt, whatever the boot loader does.
@@ -334,14 +409,18 @@ impl<'a> Guard<'a> {
             drop(self.restore());
         }
         self.print(&format!("{} now", self.describe(problem)));
-        self.save_journal();
+        self.save_journal(problem);
+        self.reboot();
+        Ok(())
+    }
+
+    fn reboot(&self) {
         if let Err(error) = self.commands.run("systemctl", &[&"reboot"]) {
             // Not `systemctl reboot --force --force`, which first syncs all file systems.
             self.print(&format!("{error:#}; resetting the machine"));
             let reset = self.environment.machine.reset();
             self.tolerate(reset.context("failed to reset the machine"));
         }
-        Ok(())
     }
 
     /// Fails if a Pod has confirmed the change since the last observation.
@@ -441,7 +520,21 @@ impl<'a> Guard<'a> {
         restored.inspect_err(|error| self.print(&format!("{error:#}")))
     }
 
-    fn save_journal(&self) {
+    fn save_journal(&self, problem: Problem) {
+        let journal = match problem {
+            Problem::Rejected | Problem::Unfinished => Ok(self.judge().logs().concat()),
+            _ => self.kubelet_journal(),
+        };
+        match journal {
+            Ok(journal) => {
+                let start = journal.len().saturating_sub(MAX_JOURNAL_BYTES);
+                self.write_note(Note::Journal, &journal[journal.ceil_char_boundary(start)..]);
+            }
+            Err(error) => self.print(&format!("{error:#}")),
+        }
+    }
+
+    fn kubelet_journal(&self) -> anyhow::Result<String> {
         let units = KUBELET_UNITS.map(|unit| format!("_SYSTEMD_UNIT={unit}.service"));
         let mut arguments: Vec<&dyn AsRef<OsStr>> = vec![
             &"--boot",
@@ -451,13 +544,7 @@ impl<'a> Guard<'a> {
             &"--lines=200",
         ];
         arguments.extend(units.iter().map(|unit| unit as &dyn AsRef<OsStr>));
-        match self.commands.output("journalctl", &arguments) {
-            Ok(journal) => {
-                let start = journal.len().saturating_sub(MAX_JOURNAL_BYTES);
-                self.write_note(Note::Journal, &journal[journal.ceil_char_boundary(start)..]);
-            }
-            Err(error) => self.print(&format!("{error:#}")),
-        }
+        self.commands.output("journalctl", &arguments)
     }
 
     /// Records this boot, and returns the number of recorded ones. A node that cannot record or

@@ -1,0 +1,111 @@
+//! A NodeOp's change after which the persistent partition is not mounted.
+//!
+//! The script reboots, so these tests treat it as `timer` treats its own.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::configuration::{SETTING, assert_has_ended, node};
+use crate::machine::{CONFIG, Machine, OWNER};
+
+const EDITED: &str = "oem/site/90_custom.yaml";
+const ADDED: &str = "oem/91_volumes.yaml";
+const LARGE: &str = "oem/bundle.tar";
+
+fn changed() -> Machine {
+    let machine = node();
+    machine.write(EDITED, "name: before\n");
+    machine.write(LARGE, &"x".repeat(1 << 20));
+    assert_eq!(machine.step("arm", OWNER), Ok(()));
+    machine.write(EDITED, "name: edited\n");
+    let step = "{environment_file: /run/cos/cos-layout.env, environment: {VOLUMES: ''}}";
+    machine.write(ADDED, &format!("stages: {{rootfs: [{step}]}}\n"));
+    machine.write(SETTING, "typo");
+    machine
+}
+
+/// Runs the script in a boot of this system, and returns `true` if it reboots.
+fn rescues(machine: &Machine, system: &str, is_mounted: bool) -> bool {
+    let hook: Value = serde_saphyr::from_str(&machine.read(CONFIG)).unwrap();
+    let step = &hook["stages"]["initramfs.before"][0];
+    let file = &step["files"][2];
+    let command = format!("sh {}", file["path"].as_str().unwrap());
+    assert!(
+        step["commands"]
+            .as_array()
+            .unwrap()
+            .contains(&command.into())
+    );
+    let script = ["/oem/", "/run/", "/usr/"].into_iter().fold(
+        file["content"].as_str().unwrap().to_owned(),
+        |script, path| script.replace(path, &format!(".{path}")),
+    );
+    let unfiltered = script.replace("clude=/", "");
+    let mut words = unfiltered.split([' ', '\n', '=', '"', '\'', '<', '>']);
+    assert_eq!(words.find(|word| word.starts_with('/')), None);
+
+    fs::remove_dir_all(machine.path("run/cos")).ok();
+    machine.write(&format!("run/cos/{system}_mode"), "1");
+    let [mounted, hidden] = ["usr/local", "partition"].map(|path| machine.path(path));
+    if !is_mounted {
+        fs::rename(&mounted, &hidden).unwrap();
+    }
+    let output = Command::new("/bin/sh")
+        .args(["-c", &format!("reboot() {{ echo \"$*\"; }}\n{script}")])
+        .current_dir(machine.path(""))
+        .env("PATH", machine.path("bin"))
+        .env("HOST_DIR", machine.path(""))
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success() && output.stderr.is_empty(),
+        "{output:?}"
+    );
+    if !is_mounted {
+        fs::rename(&hidden, &mounted).unwrap();
+    }
+    output.stdout == b"-nf\n"
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn change_that_loses_partition_is_undone() {
+    let machine = changed();
+    assert!(rescues(&machine, "active", false));
+    assert_eq!(machine.read(EDITED), "name: before\n");
+    assert!(!machine.path(ADDED).exists() && machine.path(LARGE).exists());
+    // The partition may be missing for another reason.
+    assert!(!rescues(&machine, "active", false));
+
+    machine.write("api", "0 claimed\n");
+    machine.boot();
+    assert_eq!(machine.read(SETTING), "good");
+    assert_eq!(machine.rebooted_at(), None);
+    assert_has_ended(&machine);
+    let message = machine.step("confirm", OWNER).unwrap_err();
+    assert!(message.starts_with("FellBack; "), "{message}");
+    assert!(message.contains("its persistent partition"), "{message}");
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn other_boots_are_left_alone() {
+    let machine = changed();
+    assert!(!rescues(&machine, "active", true));
+    assert!(!rescues(&machine, "recovery", false));
+    assert!(machine.path(ADDED).exists());
+}
+
+/// Kairos runs each YAML file below `/oem`, which has 64 MB.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn copy_is_one_small_file() {
+    let machine = changed();
+    let notes = fs::read_dir(machine.path("oem/.rollback-watchdog/configuration")).unwrap();
+    let notes: Vec<_> = notes.map(Result::unwrap).collect();
+    assert_eq!(notes.len(), 1);
+    assert_eq!(notes[0].path().extension(), None);
+    assert!(notes[0].metadata().unwrap().len() < 4096);
+}
