@@ -53,7 +53,7 @@ pub(crate) enum Note {
     TimedBoots,
     /// Exists if the timer has reset the machine.
     Hung,
-    /// The saved cloud configs of `/oem`, for a boot without the persistent partition.
+    /// The saved cloud configs of `/oem`, for a boot that does not get as far as the watchdog.
     RescueCopy,
     /// Exists if such a boot has put them back.
     Rescued,

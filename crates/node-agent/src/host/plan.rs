@@ -10,7 +10,8 @@
 //!
 //! A NodeOp's watchdog lives on the persistent partition, which a change may keep from being
 //! mounted. Its hook then runs the *rescue* script, which restores just enough of `/oem` for the
-//! next boot to have that partition again.
+//! next boot to have that partition again. So it does in the third boot after a hang, which may
+//! have come before the watchdog's stage.
 
 use anyhow::Context as _;
 use api_types::agent::CONFIGURATION_DIRECTORY;
@@ -294,25 +295,24 @@ ExecStart=/bin/sh -c 'exec {binary} watchdog watch'
         let unit = self.to_unit().trim_end().replace('\n', "\n            ");
         let plan = self.to_json();
         let binary = self.change.binary();
-        let (rescue, restore) = match self.change {
-            Change::Image { .. } => (String::new(), String::new()),
-            Change::Configuration { .. } => {
-                let script = rescue_script().trim_end().replace('\n', "\n            ");
-                let file = format!(
-                    "
-        - path: {RUNTIME_DIRECTORY}/rescue.sh
+        let [mut early_rescue, mut rescue_file, mut restore] = [const { String::new() }; 3];
+        if let Change::Configuration { .. } = self.change {
+            let path = format!("{RUNTIME_DIRECTORY}/rescue.sh");
+            let script = rescue_script().trim_end().replace('\n', "\n            ");
+            rescue_file = format!(
+                "
+        - path: {path}
           permissions: 0600
           content: |
             {script}"
-                );
-                let commands = format!(
-                    "        - test ! -e {binary} || {binary} watchdog boot
-        - sh {RUNTIME_DIRECTORY}/rescue.sh
+            );
+            early_rescue = format!("\n        - sh {path} rootfs\n      files:{rescue_file}");
+            restore = format!(
+                "        - test ! -e {binary} || {binary} watchdog boot
+        - sh {path} initramfs
 "
-                );
-                (file, commands)
-            }
-        };
+            );
+        }
         format!(
             "#cloud-config
 # To keep the change that this watchdog guards, run: rm /{OEM}/{HOOK}
@@ -322,7 +322,7 @@ stages:
     - name: Reset the machine if this boot hangs
       commands:
         - |
-          {timer}
+          {timer}{early_rescue}
   initramfs.before:
     - name: Start the watchdog
       files:
@@ -333,7 +333,7 @@ stages:
         - path: {RUNNING_PLAN}
           permissions: 0600
           content: |
-            {plan}{rescue}
+            {plan}{rescue_file}
       commands:
         - mkdir -p {UNIT_DIRECTORY}/sysinit.target.wants
         - ln -sf ../{UNIT} {UNIT_DIRECTORY}/sysinit.target.wants/
@@ -345,10 +345,12 @@ stages:
 fn rescue_script() -> String {
     let notes = spare_directory(CONFIGURATION_DIRECTORY);
     let (copy, rescued) = (Note::RescueCopy, Note::Rescued);
+    let (count, hung) = (Note::TimedBoots, Note::Hung);
     let filter = rescue_filter().collect::<Vec<_>>().join(" ");
     format!(
         "binary={PERSISTENT_BINARY} files={RUNTIME_DIRECTORY}/files/\n\
          copy={notes}/{copy} rescued={notes}/{rescued}\n\
+         count={notes}/{count} hung={notes}/{hung}\n\
          filter='{filter}'\n\
          {RESCUE}"
     )

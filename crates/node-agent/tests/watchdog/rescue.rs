@@ -1,4 +1,4 @@
-//! A NodeOp's change after which the persistent partition is not mounted.
+//! A NodeOp's change with which a boot does not get as far as the watchdog.
 //!
 //! The script reboots, so these tests treat it as `timer` treats its own.
 
@@ -26,12 +26,12 @@ fn changed() -> Machine {
     machine
 }
 
-/// Runs the script in a boot of this system, and returns `true` if it reboots.
-fn rescues(machine: &Machine, system: &str, is_mounted: bool) -> bool {
+/// Runs the script in this stage of this system, and returns `true` if it reboots.
+fn rescues(machine: &Machine, stage: &str, system: &str, is_mounted: bool) -> bool {
     let hook: Value = serde_saphyr::from_str(&machine.read(CONFIG)).unwrap();
-    let step = &hook["stages"]["initramfs.before"][0];
-    let file = &step["files"][2];
-    let command = format!("sh {}", file["path"].as_str().unwrap());
+    let step = &hook["stages"][format!("{stage}.before")][0];
+    let file = step["files"].as_array().unwrap().last().unwrap();
+    let command = format!("sh {} {stage}", file["path"].as_str().unwrap());
     assert!(
         step["commands"]
             .as_array()
@@ -42,7 +42,11 @@ fn rescues(machine: &Machine, system: &str, is_mounted: bool) -> bool {
         file["content"].as_str().unwrap().to_owned(),
         |script, path| script.replace(path, &format!(".{path}")),
     );
-    let unfiltered = script.replace("clude=/", "");
+    let code: Vec<&str> = script
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .collect();
+    let unfiltered = code.join("\n").replace("clude=/", "");
     let mut words = unfiltered.split([' ', '\n', '=', '"', '\'', '<', '>']);
     assert_eq!(words.find(|word| word.starts_with('/')), None);
 
@@ -54,6 +58,7 @@ fn rescues(machine: &Machine, system: &str, is_mounted: bool) -> bool {
     }
     let output = Command::new("/bin/sh")
         .args(["-c", &format!("reboot() {{ echo \"$*\"; }}\n{script}")])
+        .args(["rescue.sh", stage])
         .current_dir(machine.path(""))
         .env("PATH", machine.path("bin"))
         .env("HOST_DIR", machine.path(""))
@@ -73,11 +78,11 @@ fn rescues(machine: &Machine, system: &str, is_mounted: bool) -> bool {
 #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
 fn change_that_loses_partition_is_undone() {
     let machine = changed();
-    assert!(rescues(&machine, "active", false));
+    assert!(rescues(&machine, "initramfs", "active", false));
     assert_eq!(machine.read(EDITED), "name: before\n");
     assert!(!machine.path(ADDED).exists() && machine.path(LARGE).exists());
     // The partition may be missing for another reason.
-    assert!(!rescues(&machine, "active", false));
+    assert!(!rescues(&machine, "initramfs", "active", false));
 
     machine.write("api", "0 claimed\n");
     machine.boot();
@@ -93,9 +98,27 @@ fn change_that_loses_partition_is_undone() {
 #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
 fn other_boots_are_left_alone() {
     let machine = changed();
-    assert!(!rescues(&machine, "active", true));
-    assert!(!rescues(&machine, "recovery", false));
+    assert!(!rescues(&machine, "initramfs", "active", true));
+    assert!(!rescues(&machine, "initramfs", "recovery", false));
     assert!(machine.path(ADDED).exists());
+}
+
+/// A step in the stage `rootfs` hangs, so the watchdog cannot count the boots.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn change_that_hangs_early_is_undone_in_third_boot() {
+    let notes = "oem/.rollback-watchdog/configuration";
+    let machine = changed();
+    for boot in 1..=3 {
+        machine.write(&format!("{notes}/timed-boots"), &format!("{boot}\n"));
+        assert!(!rescues(&machine, "rootfs", "active", false));
+        assert_eq!(machine.path(ADDED).exists(), boot < 3);
+        machine.write(&format!("{notes}/hung"), "\n");
+    }
+    machine.boot();
+    assert_eq!(machine.read(SETTING), "good");
+    let message = machine.step("confirm", OWNER).unwrap_err();
+    assert!(message.contains("has hung early"), "{message}");
 }
 
 /// Kairos runs each YAML file below `/oem`, which has 64 MB.

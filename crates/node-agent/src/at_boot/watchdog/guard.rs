@@ -160,8 +160,9 @@ impl<'a> Guard<'a> {
 
     /// Counts this boot, and returns why the node gives a configuration up, if it does.
     fn problem_at_boot(&self) -> Option<Problem> {
+        let hang = self.notes.find(Note::Hung).map(|_| Problem::Hung);
         if self.notes.find(Note::Rescued).is_some() {
-            return Some(Problem::Unmounted);
+            return Some(hang.unwrap_or(Problem::Unmounted));
         }
         // Arming has recorded the boot of the command.
         if self.notes.read(Note::Boots).trim().is_empty() {
@@ -169,10 +170,7 @@ impl<'a> Guard<'a> {
             return Some(Problem::Uncounted);
         }
         let boots = self.count_boot() - usize::from(self.has_booted_again());
-        restores_at_boot(boots).then(|| match self.notes.find(Note::Hung) {
-            Some(_) => Problem::Hung,
-            None => Problem::Restarted,
-        })
+        restores_at_boot(boots).then_some(hang.unwrap_or(Problem::Restarted))
     }
 
     /// The Node comes first, because another upgrade may start while it is being read.
