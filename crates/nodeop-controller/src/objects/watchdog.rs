@@ -1,6 +1,7 @@
 //! The containers for `spec.fallbackAfterSeconds`, and the Pod that confirms or cancels a change.
 //! `steps/configuration.rs` and `steps/upgrade/cancel.rs` in the node agent say what they do. Pure.
 
+use api_types::Purpose;
 use api_types::agent::{MARKER_DIRECTORY, UpgradeOptions};
 use api_types::names::{CONTAINER_NAME, ENV_HOST_DIR, ENV_NODE_NAME, WATCHDOG_CONTAINER};
 use api_types::nodeop::NodeOp;
@@ -47,7 +48,13 @@ pub(super) fn check_container(
     node: &str,
     settings: &BuildSettings,
 ) -> Option<Container> {
-    container(node_op, node, settings, "check")
+    let mut container = container(node_op, node, settings, "check")?;
+    // Its preflight skips a node without Kairos, so this container must not fail that node.
+    if node_op.purpose() == Purpose::NodeConfig {
+        let arguments = container.args.get_or_insert_default();
+        arguments.push("--only-kairos".to_owned());
+    }
+    Some(container)
 }
 
 pub(super) fn arm_container(
