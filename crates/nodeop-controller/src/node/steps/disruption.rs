@@ -238,8 +238,8 @@ pub(super) async fn satisfy_preconditions(
             Unmet::EarlierNode(earlier) => Some(held_back(&earlier)),
             Unmet::Upgrade(Hold::Gone) => wait(
                 WaitReason::Paused,
-                "The command succeeded, but the upgrade is gone or being deleted. To release the \
-                 node, delete this NodeOp.",
+                "The command succeeded, but the upgrade or NodeConfig is gone or being deleted. To \
+                 release the node, delete this NodeOp.",
             ),
             Unmet::Paused | Unmet::Upgrade(Hold::Paused) => wait(
                 WaitReason::Paused,
