@@ -127,6 +127,14 @@ impl Target<'_> {
             .map(|(_, node)| node.as_ref())
     }
 
+    /// Returns `true` if the replacement of a Pod could start on the node after the operation. An
+    /// administrator may have cordoned the node, or tainted it since the Pod was scheduled.
+    pub(super) fn takes_back(&self, pod: &Pod) -> bool {
+        let node = self.nodes.get(self.node).zip(pod.spec.as_ref());
+        !self.stays_cordoned
+            && node.is_none_or(|(node, spec)| placement::tolerates_taints(node, spec))
+    }
+
     /// Returns `true` if the Pod was created after the drain had started.
     pub(super) fn is_new(&self, pod: &Pod) -> bool {
         let created = pod.metadata.creation_timestamp.as_ref();

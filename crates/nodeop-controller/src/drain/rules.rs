@@ -64,15 +64,16 @@ pub(super) enum Rule {
     OperatorDecides,
     /// Pinned, and in a switchover, as that primary may be: owned by a custom resource, running but
     /// not Ready, and without a PDB. Not while another node of its workload is in progress, or if
-    /// an administrator has cordoned this one.
+    /// an administrator's cordon or taint would keep its replacement off this one.
     HandsOver,
     /// Pinned, with a PDB that can never spare this node's Pods, or with several PDBs.
     NeverEvictable,
     /// Pinned, with an attached volume, on a node with a storage Pod such as Longhorn's instance
     /// manager: one that a custom resource owns, with a PDB and without a PVC.
     FreesVolume,
-    /// Pinned and Ready, on a node that no administrator has cordoned. It has a PDB that requires
-    /// Pods, or replicas on other nodes that are all Ready and not being drained.
+    /// Pinned and Ready, and no administrator's cordon or taint would keep its replacement off the
+    /// node. It has a PDB that requires Pods, or replicas on other nodes that are all Ready and not
+    /// being drained.
     SpareReplica,
     /// Any other Pod, such as a single replica on a local volume without a PDB, or a Pod in a
     /// single-node cluster.
@@ -347,7 +348,7 @@ fn hands_over(pod: &Pod, facts: &Facts<'_>) -> bool {
         && facts.pdbs_of(pod).is_empty();
     looks_like_switchover
         && !target.is_only_node()
-        && !target.stays_cordoned
+        && target.takes_back(pod)
         // No PDB would stop this eviction if another instance were down already.
         && !is_disrupted_elsewhere(pod, facts)
 }
@@ -385,8 +386,7 @@ fn is_spare_replica(pod: &Pod, facts: &Facts<'_>) -> bool {
     let is_served_elsewhere = !facts.target.is_new(pod)
         && Workload::for_long_running_pod(pod)
             .is_some_and(|workload| facts.served_elsewhere.contains(&workload));
-    // After an administrator's cordon, the replacement would stay Pending.
-    pod.is_available() && !facts.target.stays_cordoned && (has_pdb || is_served_elsewhere)
+    pod.is_available() && facts.target.takes_back(pod) && (has_pdb || is_served_elsewhere)
 }
 
 #[cfg(test)]

@@ -17,6 +17,8 @@ enum Given {
     Pod(Value),
     Pdb(Pdb),
     OtherNode(Value),
+    /// The Pod's node has got a taint since the Pod was scheduled.
+    Taint(&'static str, &'static str),
     OnlyNode,
     NoReboot,
     CordonedByHand,
@@ -41,6 +43,11 @@ fn rule(given: &[Given]) -> Rule {
                 fake_apiserver::merge(&mut other, more);
                 nodes.insert("b".to_owned(), Arc::new(as_read(&other)));
             }
+            Given::Taint(key, effect) => {
+                let mut own = json!(*nodes["a"]);
+                own["spec"]["taints"] = json!([{"key": key, "effect": effect}]);
+                nodes.insert("a".to_owned(), Arc::new(as_read(&own)));
+            }
             Given::OnlyNode => drop(nodes.remove("b")),
             _ => {}
         }
@@ -62,7 +69,7 @@ fn rule(given: &[Given]) -> Rule {
             Given::CoveredByRole => setting.covered_by_role = [full_name(&pods[0])].into(),
             Given::ServedElsewhere => setting.served_elsewhere = [workload()].into(),
             Given::VolumeIsAwaited => setting.awaited_volumes = pvc_names(&pods[0]).collect(),
-            Given::Pod(_) | Given::OtherNode(_) | Given::OnlyNode => {}
+            Given::Pod(_) | Given::OtherNode(_) | Given::Taint(..) | Given::OnlyNode => {}
         }
     }
     Rule::for_pod(&pods[0], &setting.facts(&pods))
@@ -321,6 +328,35 @@ fn pinned_ready_pod_gets_spare_replica_rule() {
         Rule::Pinned
     );
     assert_eq!(rule(&[pinned(), open_pdb(), unready()]), Rule::Pinned);
+}
+
+/// The replacement would stay Pending after the uncordon.
+#[test]
+fn pinned_pod_stays_under_taint_of_its_node() {
+    let taint = || Given::Taint("example.com/maintenance", "NoSchedule");
+    assert_eq!(rule(&[pinned(), open_pdb(), taint()]), Rule::Pinned);
+    assert_eq!(
+        rule(&[pinned(), Given::ServedElsewhere, taint()]),
+        Rule::Pinned
+    );
+    assert_eq!(
+        rule(&[pinned(), postgres(), unready(), taint()]),
+        Rule::Pinned
+    );
+    assert_eq!(rule(&[open_pdb(), taint()]), Rule::Movable);
+
+    let tolerations = json!([{"key": "example.com/maintenance", "operator": "Exists"}]);
+    let tolerant = Given::Pod(json!({"spec": {"tolerations": tolerations}}));
+    assert_eq!(
+        rule(&[pinned(), open_pdb(), taint(), tolerant]),
+        Rule::SpareReplica
+    );
+    for harmless in [
+        Given::Taint("node.kubernetes.io/unschedulable", "NoSchedule"),
+        Given::Taint("example.com/maintenance", "PreferNoSchedule"),
+    ] {
+        assert_eq!(rule(&[pinned(), open_pdb(), harmless]), Rule::SpareReplica);
+    }
 }
 
 #[test]
