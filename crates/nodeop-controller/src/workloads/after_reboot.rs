@@ -226,11 +226,9 @@ impl Wait {
         } else if missing_replicas().any(MissingReplicas::is_unready_on_upgraded_node) {
             self.start_over(Phase::WatchingOwnPods);
             WorkloadAction::FailUpgradedNodes
-        } else if situation.capacity == Capacity::NodeInProgress
-            && let Some(missing) = missing_replicas().find(|missing| missing.pods.unscheduled > 0)
+        } else if let Some(missing) =
+            missing_replicas().find(|missing| awaits_other_node(missing, situation))
         {
-            // Only the return of the other cordoned node shows whether the Pod needs that node, or
-            // needs a device that the new image no longer supports.
             self.timer.restart();
             self.wait_for(missing)
         } else {
@@ -249,6 +247,17 @@ impl Wait {
     }
 }
 
+/// Returns `true` if these missing replicas can be judged only when another node has advanced.
+fn awaits_other_node(missing: &MissingReplicas, situation: &Situation<'_>) -> bool {
+    // Only the return of the other cordoned node shows whether the Pod needs that node, or needs a
+    // device that the new image no longer supports.
+    let may_need_node =
+        situation.capacity == Capacity::NodeInProgress && missing.pods.unscheduled > 0;
+    // A soaking node watches only the workloads that it had itself. It can fail for this one once
+    // it has completed.
+    may_need_node || missing.pods.unready.contains_key(&Location::SoakingNode)
+}
+
 /// Returns why these missing replicas would fail this node, if they would.
 fn against_this_node<'a>(
     missing: &'a MissingReplicas,
@@ -260,7 +269,7 @@ fn against_this_node<'a>(
         .iter()
         .find(|(location, _)| match location {
             Location::ThisNode => true,
-            Location::UpgradedNode(_) | Location::OtherNode => {
+            Location::UpgradedNode(_) | Location::SoakingNode | Location::OtherNode => {
                 situation.has_addons && missing.workload.is_addon()
             }
             Location::NoNode => situation.capacity == Capacity::Complete,

@@ -48,6 +48,8 @@ pub(super) enum Location {
     ThisNode,
     /// Another node, with this name, that has completed the operation.
     UpgradedNode(String),
+    /// Another node that has rebooted, and will finish its soak without waiting for this node.
+    SoakingNode,
     /// Another node that works, as far as the operator knows.
     OtherNode,
     NoNode,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 
-use api_types::nodeop::NodeStep;
+use api_types::nodeop::{NodeReason, NodeStep};
 use api_types::{NodeExt as _, PodExt as _};
 use futures::TryStreamExt as _;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
@@ -312,9 +312,22 @@ fn locate(reconcile: &ReconcileContext<'_>, node: &str, pod: &Pod) -> Location {
         Some(host) if host == node => Location::ThisNode,
         Some(host) if reconcile.is_upgraded(host) => Location::UpgradedNode(host.to_owned()),
         Some(host) if reconcile.is_losing_pods(host) => Location::DisruptedNode,
-        Some(host) if works(host) => Location::OtherNode,
-        Some(_) => Location::UnavailableNode,
+        Some(host) if !works(host) => Location::UnavailableNode,
+        Some(host) if soaks_independently(reconcile, host, node) => Location::SoakingNode,
+        Some(_) => Location::OtherNode,
     }
+}
+
+/// Returns `true` if `host` is in its soak, and `node` may wait for its end. Two nodes may each
+/// have a Pod of the other, so of two that wait for workloads, only the later one may.
+fn soaks_independently(reconcile: &ReconcileContext<'_>, host: &str, node: &str) -> bool {
+    let start = |name| Some((&reconcile.recorded_entry(name)?.since, name));
+    reconcile.recorded_entry(host).is_some_and(|entry| {
+        let may_wait_too = entry.reason == Some(NodeReason::WorkloadsNotReady);
+        entry.is_in_progress()
+            && entry.step == Some(NodeStep::Soaking)
+            && (!may_wait_too || start(host) < start(node))
+    })
 }
 
 /// Returns how many Ready Pods a workload needs, given what its owner wants now.

@@ -133,6 +133,7 @@ fn timeout_fails_node_with_broken_pod() {
         (worker(), unready(WEB, Location::ThisNode), "fail"),
         (worker(), unready(WEB, upgraded()), "fail others"),
         (worker(), unready(WEB, Location::OtherNode), "warn"),
+        (worker(), unready(WEB, Location::SoakingNode), "wait"),
         (worker(), no_node(), "fail"),
         (with(Capacity::NodeInProgress), no_node(), "wait"),
         (with(Capacity::Reduced), no_node(), "warn"),

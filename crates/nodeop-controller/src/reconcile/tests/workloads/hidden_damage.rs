@@ -112,3 +112,23 @@ async fn error_before_start_excuses_no_crash() {
         assert_eq!(world.entry("a").phase, expected, "{at_claim}, {later}");
     }
 }
+
+/// Each node has the broken replacement of the other's Pod, so only one of them can wait.
+#[tokio::test(start_paused = true)]
+async fn broken_pod_on_soaking_node_fails_that_node() {
+    let fields = json!({"concurrency": 2, "minReadySeconds": 120});
+    let mut world = draining_upgrade(&["a", "b"], &fields);
+    deploy(&world, "StatefulSet", "one", &["a"], &json!({}));
+    deploy(&world, "StatefulSet", "two", &["b"], &json!({}));
+    world.reach("b", NodeStep::Rebooting).await;
+    world.reach("a", NodeStep::Verifying).await;
+    add_unready_pod(&world, "StatefulSet", "one-0", "b");
+    add_unready_pod(&world, "StatefulSet", "two-0", "a");
+    world.reach("b", NodeStep::Verifying).await;
+    pass_verification(&mut world).await;
+    run_for(&mut world, 900).await;
+    assert_eq!(world.entry("a").phase, NodePhase::Completed);
+    assert_eq!(world.entry("b").step, Some(NodeStep::Soaking));
+    run_for(&mut world, 600).await;
+    assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "two-0 on a");
+}
