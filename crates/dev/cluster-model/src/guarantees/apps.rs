@@ -4,8 +4,9 @@ use super::REACTION_TIME;
 use crate::apps::Member;
 use crate::state::app::{Eviction, Owner, Replica, Startup};
 use crate::state::history::track;
+use crate::state::pod::Purpose;
 use crate::store::Object;
-use crate::time::FIRST_OPERATION;
+use crate::time::{FIRST_OPERATION, seconds};
 use crate::world::World;
 
 impl World {
@@ -76,8 +77,10 @@ impl World {
         }
         for pdb in self.apps.pdbs.clone() {
             let status = self.pdb_status(&pdb);
-            let (here, elsewhere) = self.count_serving(&status.members, node);
-            let can_wait = status.members.iter().any(|member| {
+            let mut members = status.members;
+            members.retain(|member| !self.is_ready_since_last_check(member, node));
+            let (here, elsewhere) = self.count_serving(&members, node);
+            let can_wait = members.iter().any(|member| {
                 let state = &self.pods[member.pod.name()];
                 let place = state.pin.unwrap_or(member.node());
                 member.is_active() && !state.is_ready && !place.is_empty() && place != node
@@ -94,6 +97,20 @@ impl World {
                 self.violate("G9 reboot-ends-protected-job", explanation);
             }
         }
+    }
+
+    /// Returns `true` if a Pod on this node has become Ready only after the creation of the reboot
+    /// Pod. No check follows that creation (G2).
+    fn is_ready_since_last_check(&self, member: &Member, node: &str) -> bool {
+        let checked_at = self
+            .pods
+            .values()
+            .filter(|pod| pod.purpose == Purpose::Reboot && pod.node == node)
+            .map(|pod| pod.created)
+            .max();
+        let ready_since = seconds(&member.pod["status"]["conditions"][0]["lastTransitionTime"])
+            .map(|since| since.saturating_add_signed(-self.machines[node].clock_error));
+        member.node() == node && member.is_available() && ready_since > checked_at
     }
 
     /// Checks the moment at which a rebooted node succeeds. No application that had a Pod there may

@@ -5,12 +5,12 @@ use api_types::nodeop::DrainOptions;
 use crate::apps::tolerates_cordon;
 use crate::disturbance::SHORT_OUTAGE;
 use crate::machines::{claimant, is_cordoned, is_ready};
-use crate::state::app::{App, Function, Owner, Placement, Storage};
+use crate::state::app::{App, Function, Owner, Placement, Replica, Storage};
 use crate::state::history::{Action, track};
 use crate::state::machine::Power;
 use crate::state::pod::Purpose;
 use crate::state::processes::Controller;
-use crate::store::{Kind, Object, text};
+use crate::store::{Kind, Object, items, text};
 use crate::world::World;
 
 /// Returns `true` if the drain options forbid evicting the Pod.
@@ -165,7 +165,11 @@ impl World {
 
     pub(super) fn check_kept_pods_are_named(&mut self, operation: &str, node: &str) {
         let record = &self.history.operations[operation];
-        let status = record.object["status"].to_string();
+        // Only this warning counts, because the internal fields of the status name Pods too.
+        let warning = items(&record.entry(node)["warnings"])
+            .iter()
+            .find(|warning| warning["reason"] == "PodsKept")
+            .map_or("", |warning| text(&warning["message"]));
         let is_running = |pod: &str| {
             self.store
                 .get(Kind::Pod, pod)
@@ -174,15 +178,14 @@ impl World {
         let (named, unnamed): (Vec<_>, Vec<_>) = record.work[node]
             .kept_pods
             .iter()
-            .filter(|pod| is_running(pod))
-            .partition(|pod| status.contains(*pod));
+            .partition(|pod| warning.contains(&format!("/{pod} (")));
         // The status truncates a long list, and ends it with the number of remaining Pods.
         let is_counted =
-            !named.is_empty() && status.contains(&format!("and {} more", unnamed.len()));
-        if let Some(pod) = unnamed.first()
+            !named.is_empty() && warning.ends_with(&format!("and {} more", unnamed.len()));
+        if let Some(pod) = unnamed.iter().find(|pod| is_running(pod))
             && !is_counted
         {
-            let explanation = format!("{pod} restarts in place, and the status does not say so");
+            let explanation = format!("{pod} restarts in place, and the status says: {warning}");
             self.violate("G2 kept-pod-not-named", explanation);
         }
     }
@@ -193,10 +196,15 @@ impl World {
         let options = node
             .as_ref()
             .and_then(|node| self.drain_options(claimant(node)?, node.name()));
-        let app = self.app_of(&self.pods[pod.name()]);
+        let replica = self.pods[pod.name()].replica;
         let is_forbidden = options.is_some_and(|options| {
             is_protected(pod, &options)
-                || app.is_some_and(|app| has_local_data(app, app.nodes.len(), &options))
+                || replica.is_some_and(|Replica { app, .. }| {
+                    // A Deployment that its user has scaled up is no single replica any more.
+                    let replicas = self.apps.scales[app].replicas;
+                    let app = &self.apps.all[app];
+                    has_local_data(app, replicas.max(app.nodes.len()), &options)
+                })
         });
         let is_unmanaged = pod.owner().is_null() || pod.owner()["kind"] == "DaemonSet";
         if is_forbidden || is_unmanaged || self.pods[pod.name()].purpose != Purpose::Workload {

@@ -244,8 +244,13 @@ impl World {
     pub(super) fn check_nothing_left_out(&mut self, operation: &str) {
         let record = &self.history.operations[operation];
         if record.object["status"]["rollout"]["degradation"].is_string() {
-            // The model's own Pods have to confirm the reason for such a stop.
-            if self.apps_with_missing_pods().is_empty() && self.is_storage_healthy() {
+            // The model's own Pods have to confirm the reason for such a stop. A Pod in a crash loop
+            // serves between its crashes.
+            let has_crash_loop = self.pods.values().any(|pod| pod.crash_loop.is_some());
+            if self.apps_with_missing_pods().is_empty()
+                && self.is_storage_healthy()
+                && !has_crash_loop
+            {
                 self.violate(
                     "G5 stopped-early",
                     "it has stopped, and all workloads are whole",

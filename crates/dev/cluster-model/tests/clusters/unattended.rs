@@ -152,6 +152,34 @@ fn exempt_namespace_lets_rollback_pass_broken_webhook() {
 }
 
 #[test]
+fn rare_timings_break_no_check() {
+    let cases = [
+        // More Pods restart in place than the status names, and one of the others has local data.
+        (161_700_086, Release::Good),
+        (160_500_700, Release::Good),
+        // The same in a rollback.
+        (160_500_230, Release::Defective),
+        // The upgrade stops while a Pod serves between two crashes.
+        (160_500_473, Release::Defective),
+        // An evicted Pod crashes on a node that is still soaking when the wait for it times out.
+        (160_500_084, Release::Defective),
+        // A crashing Pod with a PDB starts again a second before its node reboots.
+        (1274, Release::Defective),
+    ];
+    let violations = in_parallel(&cases, |&(seed, release)| {
+        let cluster = Cluster::generate(seed);
+        let morning = unattended(&cluster, release, Rollback::Default, controllers);
+        println!("seed {seed}: short={:?} {}", morning.short, morning.message);
+        let story = morning.story.into_iter();
+        story
+            .filter(|(_, line)| line.starts_with("VIOLATION"))
+            .map(|(_, line)| format!("seed {seed}: {line}"))
+            .collect::<Vec<_>>()
+    });
+    assert_eq!(violations.concat(), [""; 0]);
+}
+
+#[test]
 fn bad_release_undoes_itself() {
     let rollback = match variable("ROLLBACK").as_deref() {
         Some("off") => Rollback::Off,
