@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::cluster::Cluster;
 use super::incident::{HOURS, Incident};
-use super::reference::Verdict;
+use super::reference::{self, Verdict};
 use super::upgrade::End;
 use super::{Counterexample, Image};
 use crate::apps::Member;
@@ -35,10 +35,14 @@ pub enum BusyEnd {
     Completed,
     /// A workload has lacked a Ready Pod for a whole timeout.
     WorkloadDown,
+    /// The same, but the outage has begun during a node's wait, which has timed out first.
+    WorkloadStaysDown,
     /// An administrator has tainted a node between its reboot and its success.
     TaintInProgress,
-    /// `kubectl drain` does not get through this cluster either, even without the incidents.
+    /// `kubectl drain` does not get through this cluster either, before or after its users' edits.
     Blocked,
+    /// The cluster has a documented limit, which stops an upgrade without any incident too.
+    KnownLimit,
     /// None of these.
     Unexplained,
 }
@@ -48,6 +52,8 @@ pub enum BusyEnd {
 pub struct BusyRun {
     /// The reason of the failed node, or else that of the upgrade.
     pub reason: String,
+    /// The last message of the upgrade.
+    pub message: String,
     /// What the model knows about that end.
     pub end: BusyEnd,
     /// `true` if the upgrade has continued in a second window.
@@ -56,6 +62,16 @@ pub struct BusyRun {
     pub has_preemption: bool,
     /// One counterexample for each class of violation.
     pub counterexamples: Vec<Counterexample>,
+    /// What happened, each line with its time in seconds.
+    pub story: Vec<(u64, String)>,
+}
+
+impl BusyRun {
+    /// Returns `true` if the upgrade has stopped because the cluster, or a node, differs from its
+    /// earlier state. The other stops come from the drain of a node, or from its own workloads.
+    pub fn has_stopped_after_comparison(&self) -> bool {
+        [DEGRADED, TAINTED].contains(&self.reason.as_str())
+    }
 }
 
 /// What the model has seen of one application.
@@ -75,6 +91,8 @@ struct Observer {
     apps: Vec<Availability>,
     /// The nodes that were tainted between their reboot and their success.
     tainted_in_progress: BTreeSet<String>,
+    /// The incidents so far that have edited the cluster.
+    edits: Vec<Incident>,
     /// The incident that has closed the window.
     closing: Option<Incident>,
     opens_at: Option<Seconds>,
@@ -115,6 +133,7 @@ pub fn busy(seed: u64, controllers: Controllers) -> BusyRun {
     let end = observer.judge(&mut world, &cluster, &reason);
     BusyRun {
         reason,
+        message: world.upgrade_message(),
         end,
         spans_windows: observer.spans_windows,
         has_preemption: world
@@ -122,6 +141,7 @@ pub fn busy(seed: u64, controllers: Controllers) -> BusyRun {
             .iter()
             .any(|(_, line)| line.contains(" preempts ")),
         counterexamples: Counterexample::all(&cluster, Image::Good, &world),
+        story: std::mem::take(&mut world.story),
     }
 }
 
@@ -134,8 +154,14 @@ fn upgrade_reason(world: &World) -> String {
         .to_owned()
 }
 
+/// Returns `true` if a message describes the Pods of this application.
+fn names(message: &str, app: &App) -> bool {
+    message.contains(&format!("/{} (", app.name))
+}
+
 impl Observer {
     fn note(&mut self, world: &World, incident: Incident) {
+        self.edits.extend(incident.is_edit().then_some(incident));
         match incident {
             Incident::Outage(app, _) | Incident::Rollout { app, .. } | Incident::Scale(app, _) => {
                 self.apps[app].is_hit = true;
@@ -203,8 +229,7 @@ impl Observer {
         let is_down = |(app, seen): (&App, &Availability)| {
             // An application that has lost only its first Pod between two windows may lose more.
             let is_accepted = seen.is_excused && app.ordinals() == 1;
-            let is_named = message.contains(&format!("/{} (", app.name));
-            seen.was_down && (reason != DEGRADED || (is_named && !is_accepted))
+            seen.was_down && (reason != DEGRADED || (names(&message, app) && !is_accepted))
         };
         let fails_check = message.contains("A health check") && !world.is_storage_healthy();
         let is_inherent = world
@@ -217,13 +242,37 @@ impl Observer {
             _ if fails_check || world.apps.all.iter().zip(&self.apps).any(is_down) => {
                 BusyEnd::WorkloadDown
             }
-            _ if reason != DEGRADED && cluster.verdict() != Verdict::Completed => BusyEnd::Blocked,
+            DEGRADED => BusyEnd::Unexplained,
+            _ if self.is_blocked(cluster) => BusyEnd::Blocked,
+            _ if world.limitation_blocking_progress().is_some() => BusyEnd::KnownLimit,
+            "WorkloadsNotReady" if self.stays_down(world, cluster) => BusyEnd::WorkloadStaysDown,
             _ => BusyEnd::Unexplained,
         };
         if end == BusyEnd::Unexplained {
             world.violate(format!("G6 busy-cluster-{reason}"), message);
         }
         end
+    }
+
+    /// Returns `true` if `kubectl drain` does not get through. A scale-down can close a PDB for
+    /// good, and a taint can take the only node to which a database could switch over.
+    fn is_blocked(&self, cluster: &Cluster) -> bool {
+        cluster.verdict() != Verdict::Completed
+            || reference::run_after(cluster, &self.edits).verdict != Verdict::Completed
+    }
+
+    /// Lets the time pass, and returns `true` if the workload that has failed a node lacks a Pod
+    /// for a whole timeout after all. The workloads of a node share one timer (G9).
+    fn stays_down(&self, world: &mut World, cluster: &Cluster) -> bool {
+        let message = world.upgrade_message();
+        let named = self.apps.iter().enumerate().find_map(|(index, seen)| {
+            names(&message, &world.apps.all[index]).then_some((index, seen.short_since?))
+        });
+        named.is_some_and(|(index, since)| {
+            let end = since + cluster.timeouts.workload;
+            world.wait_until(|world| world.now >= end || !world.has_missing_pods(index));
+            world.has_missing_pods(index)
+        })
     }
 
     /// Checks that the upgrade has left no Pod without a node, as after a preemption. A cordon

@@ -36,6 +36,14 @@ pub(super) enum Incident {
     CloseWindow(Option<usize>),
 }
 
+impl Incident {
+    /// Returns `true` if the incident changes what the cluster's users want, which any drain has to
+    /// respect from then on.
+    pub(super) fn is_edit(self) -> bool {
+        !matches!(self, Self::Outage(..) | Self::CloseWindow(_))
+    }
+}
+
 impl Cluster {
     /// Adds an application that incidents can hit. Some clusters also get a database on a local
     /// volume, and a Pod that preempts it when it is evicted.
@@ -153,6 +161,10 @@ impl World {
             self.apps.tainted_by_hand.insert(node.to_owned());
         } else {
             self.apps.tainted_by_hand.remove(node);
+            // As after an uncordon, the controller needs a moment to learn that Pods fit there.
+            let now = self.now;
+            let since = &mut self.history.node(node).takes_pods_since;
+            *since = since.and(Some(now));
         }
         let patch = json!({"spec": {"taints": taints}});
         self.patch(Kind::Node, node, &patch, Actor::Administrator);

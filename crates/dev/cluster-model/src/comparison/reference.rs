@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::cluster::Cluster;
+use super::incident::Incident;
 use crate::machines::is_ready;
 use crate::scenario::NEW_IMAGE;
 use crate::state::machine::Power;
@@ -42,8 +43,17 @@ impl Cluster {
 }
 
 pub(super) fn run(cluster: &Cluster) -> Reference {
+    run_after(cluster, &[])
+}
+
+/// Runs the reference once the cluster has settled after these incidents.
+pub(super) fn run_after(cluster: &Cluster, incidents: &[Incident]) -> Reference {
     let mut world = cluster.world(None);
     world.wait_until(|world| world.is_due(FIRST_OPERATION));
+    for &incident in incidents {
+        world.cause(incident);
+        world.wait_until(|world| world.apps_with_missing_pods().is_empty());
+    }
     let stop = cluster
         .nodes()
         .into_iter()
@@ -56,7 +66,7 @@ pub(super) fn run(cluster: &Cluster) -> Reference {
 
 impl World {
     /// Advances the time until `holds` returns `true`. Returns `false` on a timeout.
-    fn wait_until(&mut self, mut holds: impl FnMut(&mut Self) -> bool) -> bool {
+    pub(super) fn wait_until(&mut self, mut holds: impl FnMut(&mut Self) -> bool) -> bool {
         (0..MAX_WAIT).any(|_| {
             self.tick();
             let holds = self.api_up_since.is_some() && holds(self);
