@@ -243,6 +243,10 @@ fn activity(entry: &NodeStatus, purpose: Purpose) -> &'static str {
             "The node is rebooting, and has to be Ready with a new boot ID. A shutdown that hangs \
              is forced after five minutes."
         }
+        Some(NodeStep::Verifying) if entry.internal.unconfirmed.is_some() => {
+            "Waiting for a new Pod to confirm the change, after a second boot if a cloud config \
+             has changed."
+        }
         Some(NodeStep::Verifying) => "Waiting for a new Pod to succeed on the node.",
         Some(NodeStep::Soaking) if entry.internal.workloads.is_some() => {
             "Checking that the node and its Pods stay Ready."

@@ -572,6 +572,7 @@ mod configuration {
             run_for(&mut world, 30).await;
             let pod = world.get(&world.paths("-verify")[0]);
             assert!(pod["status"]["initContainerStatuses"].is_null());
+            assert!(message(&world, "a").contains("after a second boot"));
 
             // Each boot may take the watchdog twice the field, beside the reboot timeout.
             world.set_ready("a", false);
