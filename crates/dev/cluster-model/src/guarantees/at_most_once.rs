@@ -40,14 +40,16 @@ impl World {
         self.note_restarts(operation, node);
     }
 
-    /// Returns `true` if a NodeOp of the same name has run its command in the machine's boot.
+    /// Returns `true` if a NodeOp of the same name may have run its command in the machine's boot.
+    /// Nothing shows whether a Job that was deleted at once has started.
     fn has_command_in_this_boot(&self, operation: &str, node: &str) -> bool {
-        let operations = &self.history.operations;
+        let (operations, machine) = (&self.history.operations, &self.machines[node]);
         operations
             .values()
             .filter(|record| record.request == operations[operation].request)
             .filter_map(|record| record.work.get(node))
-            .any(|work| work.command_started && work.boot == self.machines[node].boot)
+            .filter(|work| work.jobs > 0)
+            .any(|work| work.boot == machine.boot || work.started_at >= Some(machine.booted_at))
     }
 
     /// Checks the moment at which a watchdog gives a change its second boot. G1 allows that once,

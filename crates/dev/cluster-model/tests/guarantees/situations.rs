@@ -766,6 +766,15 @@ mod configuration {
         assert_eq!(ending.machines["w2"].reboots, 2);
     }
 
+    /// The command may have run, so the node has to boot before its verification.
+    #[test]
+    fn revert_during_command_costs_one_reboot() {
+        for moment in ["Starting+0", "Running+2"] {
+            let ending = play(&format!("NodeConfig/Pair/Worker/{moment}:EmptyConfig"));
+            assert_eq!(ending.machines["w1"].reboots, 1);
+        }
+    }
+
     #[test]
     fn deletion_waits_for_node_that_starts_no_pod() {
         let ending = play("Configure/Four/Worker/ChangeStartsNoPod/Verifying+20:Delete");
