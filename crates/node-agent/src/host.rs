@@ -6,7 +6,7 @@
 //! | [`plan`] | tells the watchdog what to guard, in its hook, which also resets a boot that hangs |
 //! | `notes` | what the watchdog remembers across boots, and reports to the steps |
 //! | `configuration` | saves and restores the configuration around a NodeOp's change |
-//! | `declared`, `config_check` | find the node's cloud configs, and ask its kairos-agent about one |
+//! | `declared`, `config_check` | find the cloud configs, and ask kairos-agent about one |
 //! | `late_stages` | whether the stages `boot` and `network` have ended |
 //! | `image_files` | gives the previous image its files in persistent directories back |
 //! | `last_upgrade` | records what the last upgrade has left in the slots |
