@@ -26,6 +26,8 @@ fn skip_and_verify_compare_digests() {
         (Some("sha256:new"), "active", Some(same)),
         (Some("sha256:new"), "by-digest", Some(same)),
         (Some("sha256:old"), "active", None),
+        (Some("sha2\0\0\0"), "active", None),
+        (Some(""), "active", Some(unknown)),
         (None, "active", Some(unknown)),
         (None, "by-digest", None),
     ] {

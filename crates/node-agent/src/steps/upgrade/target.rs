@@ -46,7 +46,8 @@ pub(super) struct Target<'a> {
     pub(super) node: Release,
     /// `None` if the node uses its own copy of the image, such as one imported from a file.
     pub(super) image_digest: Option<&'a str>,
-    /// `None` unless an upgrade by this operator has installed the running system.
+    /// `None` unless an upgrade by this operator has installed the running system. A damaged record
+    /// is kept, so that it matches no image. Otherwise, equal versions would skip the node.
     pub(super) node_digest: Option<String>,
     pub(super) boot: Boot,
 }
@@ -82,7 +83,10 @@ impl<'a> Target<'a> {
             container,
             commands,
             image_digest: commands.variable(ENV_IMAGE_DIGEST),
-            node_digest: digest::read(&node_root)?,
+            node_digest: node_root
+                .read_text(digest::FILE)?
+                .map(|text| text.trim().to_owned())
+                .filter(|text| !text.is_empty()),
             image_root,
             node_root,
             image,
