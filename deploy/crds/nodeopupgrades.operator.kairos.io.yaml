@@ -708,7 +708,7 @@ spec:
             type: object
            type: array
           groups:
-           description: "The nodes that could start now, in starting order: control plane, then workers."
+           description: The nodes that could start now, in starting order.
            items:
             description: Nodes that would start before those of the next group.
             properties:

@@ -300,7 +300,7 @@ pub struct Preview {
     /// Number of nodes that are selected.
     pub nodes: i64,
 
-    /// The nodes that could start now, in starting order: control plane, then workers.
+    /// The nodes that could start now, in starting order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<PreviewGroup>,
 
