@@ -109,6 +109,15 @@ mod failures {
     }
 
     #[test]
+    fn inhibitor_lock_causes_no_reset() {
+        let machine = upgraded("0 absent");
+        machine.break_command("systemctl", "[ $1 != reboot ] || exit 1");
+        let (_, output) = machine.boot();
+        assert_has_fallen_back(&machine, &output);
+        assert!(!output.contains("resetting the machine"), "{output}");
+    }
+
+    #[test]
     fn machine_is_reset_if_systemd_cannot_reboot_it() {
         let machine = upgraded("0 absent");
         machine.break_command("systemctl", "exit 1");

@@ -128,6 +128,7 @@ esac"#,
         "systemctl",
         r#"case $1 in
 reboot) echo "$now" > "$HOST_DIR/rebooted" ;;
+start) [ "$4" != reboot.target ] || echo "$now" > "$HOST_DIR/rebooted" ;;
 show) [ ! -e "$HOST_DIR/units/$3" ] || cat "$HOST_DIR/units/$3" ;;
 esac"#,
     ),

@@ -412,8 +412,19 @@ impl<'a> Guard<'a> {
         Ok(())
     }
 
+    /// Since systemd 257, logind refuses even root while a process holds an inhibitor lock, as the
+    /// stage `reconcile` does five minutes after each boot. The unit needs no logind.
     fn reboot(&self) {
-        if let Err(error) = self.commands.run("systemctl", &[&"reboot"]) {
+        let start_unit = |error: anyhow::Error| {
+            self.print(&format!("{error:#}; starting reboot.target"));
+            let mode = "--job-mode=replace-irreversibly";
+            self.commands.run(
+                "systemctl",
+                &[&"start", &"--no-block", &mode, &"reboot.target"],
+            )
+        };
+        let requested = self.commands.run("systemctl", &[&"reboot"]);
+        if let Err(error) = requested.or_else(start_unit) {
             // Not `systemctl reboot --force --force`, which first syncs all file systems.
             self.print(&format!("{error:#}; resetting the machine"));
             let reset = self.environment.machine.reset();
