@@ -14,9 +14,9 @@ use serde_json::{Value, json};
 
 const NAME: &str = "tuning";
 const TIMEOUT: Duration = Duration::from_mins(50);
-/// `fallbackAfterSeconds` where the machine has to wait that long: the minimum. The number of boots
-/// shows if the machine has given up for its own slowness instead.
-const SHORT: u32 = 300;
+/// `fallbackAfterSeconds` where the machine has to wait that long. The first boot has to join in
+/// time, which takes almost five minutes without KVM. The number of boots shows if it has not.
+const SHORT: u32 = 420;
 /// `fallbackAfterSeconds` where it never passes.
 const LONG: u32 = 900;
 const SETTING: &str = "/etc/rancher/k3s/config.yaml.d/90-pods.yaml";
