@@ -450,7 +450,7 @@ mod tests {
             read("crds.yaml")
                 .matches("kind: CustomResourceDefinition")
                 .count(),
-            3
+            4
         );
         let notes = read("NOTES.md");
         assert!(notes.starts_with(|first: char| first.is_alphabetic()));

@@ -123,7 +123,7 @@ mod tests {
                 .collect()
         };
         assert_eq!(objects[0]["kind"], "Namespace");
-        assert_eq!(of_kind("CustomResourceDefinition").len(), 3);
+        assert_eq!(of_kind("CustomResourceDefinition").len(), 4);
         let deployments = of_kind("Deployment");
         assert_eq!(deployments.len(), 4);
         for deployment in deployments {
