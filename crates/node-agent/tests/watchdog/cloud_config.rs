@@ -5,7 +5,7 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -246,7 +246,10 @@ fn failing_step_is_undone() {
         let machine = kairos();
         change(&machine, &text);
         assert_is_undone(&machine, 2, cause);
-        assert!(machine.read(&format!("{KEPT}/journal")).contains("hunter2"));
+        let journal = format!("{KEPT}/journal");
+        assert!(machine.read(&journal).contains("hunter2"));
+        let mode = fs::metadata(machine.path(&journal)).unwrap().mode();
+        assert_eq!(mode & 0o077, 0);
     }
 }
 

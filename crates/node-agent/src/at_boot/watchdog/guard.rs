@@ -33,7 +33,7 @@ use super::rules::{
     restores_at_boot,
 };
 use crate::host::configuration::{self, Marker, cloud_configs};
-use crate::host::files::{OEM, PERSISTENT, unless_missing, write_atomically};
+use crate::host::files::{OEM, PERSISTENT, unless_missing, write_atomically, write_private};
 use crate::host::hooks;
 use crate::host::notes::{GATEWAY_REPORT, Note, Notes, Verification};
 use crate::host::plan::{Change, HOOK, Plan, Uplink};
@@ -582,6 +582,8 @@ impl<'a> Guard<'a> {
     }
 
     /// Returns `false` if neither of the two places for [`Notes`] has taken the text.
+    ///
+    /// Only root may read a note, because a log may quote a command with a password.
     fn write_note(&self, note: Note, text: &str) -> bool {
         if self.notes.find(note).is_some() && self.notes.read(note) == text {
             return true;
@@ -591,7 +593,7 @@ impl<'a> Guard<'a> {
         // would not keep the note.
         if !self.host.exists(&spare) {
             let text = text.to_owned();
-            let write = move |path: &Path| write_atomically(path, text.as_bytes());
+            let write = move |path: &Path| write_private(path, text.as_bytes());
             if self
                 .change(&format!("{}/{note}", self.notes.directory()), write)
                 .is_ok()
@@ -602,7 +604,7 @@ impl<'a> Guard<'a> {
         let text = text.to_owned();
         self.change(&spare, move |path| {
             fs::create_dir_all(path.parent().unwrap_or(path))?;
-            write_atomically(path, text.as_bytes())
+            write_private(path, text.as_bytes())
         })
         .is_ok()
     }
