@@ -321,10 +321,12 @@ pub fn job(
 ///
 /// A user's command is meant for the node. In the Pod's own namespaces, `systemctl` cannot connect
 /// to systemd, and a network sysctl succeeds without changing the node. The node's host name comes
-/// with its network. The node agent needs only the node's files and devices.
+/// with its network. The container that arms the watchdog for a NodeConfig needs the same, because
+/// it reaches the API server as the kubelet does, which with k3s is on the node's loopback address.
+/// For an image, the node agent needs only the node's files and devices.
 fn command_namespaces(purpose: Purpose) -> PodSpec {
     match purpose {
-        Purpose::Command => PodSpec {
+        Purpose::Command | Purpose::NodeConfig => PodSpec {
             host_pid: Some(true),
             host_network: Some(true),
             // Otherwise the Pod would get the node's resolver, which knows no Services.
@@ -335,8 +337,7 @@ fn command_namespaces(purpose: Purpose) -> PodSpec {
         | Purpose::Install
         | Purpose::Recovery
         | Purpose::Rollback
-        | Purpose::AutomaticRollback
-        | Purpose::NodeConfig => PodSpec::default(),
+        | Purpose::AutomaticRollback => PodSpec::default(),
     }
 }
 

@@ -192,3 +192,14 @@ fn node_without_kairos_is_skipped() {
     let result = node.run(&pod, "nodeop", "runcmd: [a]").unwrap();
     assert_eq!(result.code(), Some(UpgradeCode::NotKairos));
 }
+
+/// With k3s, the kubelet's kubeconfig names the node's loopback address.
+#[test]
+fn watchdog_is_armed_in_namespaces_of_node() {
+    let mut node_op = operation(SECRET);
+    node_op.spec.fallback_after_seconds = Some(600);
+    let job = objects::job(&node_op, "w1", NodeRole::Worker, &settings(), None);
+    let pod = objects::dry_run_pod(job).spec.unwrap();
+    assert_eq!(pod.init_containers.unwrap()[0].name, "watchdog");
+    assert_eq!((pod.host_network, pod.host_pid), (Some(true), Some(true)));
+}

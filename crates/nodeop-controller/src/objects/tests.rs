@@ -49,7 +49,7 @@ fn job_runs_command_once_in_one_boot() {
 }
 
 #[test]
-fn only_user_command_shares_host_namespaces() {
+fn images_need_no_host_namespaces() {
     for (subcommand, upgrade, reboots, purpose) in [
         ("chroot", None, true, Purpose::Command),
         ("rollback", None, true, Purpose::Rollback),
