@@ -69,9 +69,9 @@ impl<'a> Facts<'a> {
     /// A PDB counts only if waiting for it can help:
     ///
     /// - An operator may lift its PDB, unless the cluster has only one node.
-    /// - Any other PDB has to require Pods, and either the Pod will finish, or it tolerates the
-    ///   taints of another node. With one tainted control-plane node and one worker, for example,
-    ///   no second replica can ever start.
+    /// - Any other PDB has to require Pods, and either the Pod will finish, or another node can
+    ///   have a replica. With one tainted control-plane node and one worker, for example, no second
+    ///   replica can ever start. But a node that was tainted later keeps the replica that it has.
     pub(super) fn losses_of(&self, pod: &Pod) -> Vec<&Loss<'_>> {
         if pod.phase() != Some("Running") {
             return Vec::new();
@@ -88,7 +88,8 @@ impl<'a> Facts<'a> {
                 if pdb::custom_resource(loss.pdb, pod).is_some() {
                     !self.target.is_only_node()
                 } else {
-                    pdb::requires_pods(loss.pdb) && (has_peers || pod.runs_to_completion())
+                    pdb::requires_pods(loss.pdb)
+                        && (has_peers || loss.is_served_elsewhere || pod.runs_to_completion())
                 }
             })
             .collect()

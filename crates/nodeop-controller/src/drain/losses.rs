@@ -15,16 +15,18 @@ pub(super) struct Loss<'a> {
     ready: usize,
     /// The number of the PDB's Pods that are missing or not Ready, excluding the Pods on this node.
     unhealthy_elsewhere: usize,
+    /// `true` if the PDB has a Ready Pod on another node.
+    pub is_served_elsewhere: bool,
 }
 
 impl<'a> Loss<'a> {
     /// Counts the loss of a PDB. `pods` are all Pods of the node, and `staying` are the Pods that
     /// cannot run elsewhere.
     pub(super) fn new(pdb: &'a PodDisruptionBudget, pods: &[Pod], staying: &[&Pod]) -> Self {
-        let unhealthy_here = pods
+        let (healthy_here, unhealthy_here): (Vec<&Pod>, Vec<&Pod>) = pods
             .iter()
-            .filter(|pod| pdb::selects(pdb, pod) && !pod.is_available())
-            .count();
+            .filter(|pod| pdb::selects(pdb, pod))
+            .partition(|pod| pod.is_available());
         let running: Vec<_> = staying
             .iter()
             .filter(|pod| pdb::selects(pdb, pod) && pod.phase() == Some("Running"))
@@ -33,7 +35,8 @@ impl<'a> Loss<'a> {
             pdb,
             running: running.len(),
             ready: running.iter().filter(|pod| pod.is_available()).count(),
-            unhealthy_elsewhere: pdb::unhealthy(pdb).saturating_sub(unhealthy_here),
+            unhealthy_elsewhere: pdb::unhealthy(pdb).saturating_sub(unhealthy_here.len()),
+            is_served_elsewhere: pdb::healthy(pdb) > healthy_here.len(),
         }
     }
 

@@ -189,10 +189,14 @@ pub(crate) fn tolerance(pdb: &PodDisruptionBudget) -> usize {
     expected(pdb).saturating_sub(desired)
 }
 
+/// Returns how many of the PDB's Pods are Ready.
+pub(super) fn healthy(pdb: &PodDisruptionBudget) -> usize {
+    counter(pdb, |status| status.current_healthy)
+}
+
 /// Returns how many of the Pods that the PDB expects are missing or not Ready.
 pub(crate) fn unhealthy(pdb: &PodDisruptionBudget) -> usize {
-    let healthy = counter(pdb, |status| status.current_healthy);
-    expected(pdb).saturating_sub(healthy)
+    expected(pdb).saturating_sub(healthy(pdb))
 }
 
 /// Returns `true` if finished Pods may have inflated the PDB's `status.expectedPods`. If

@@ -74,6 +74,14 @@ fn outage_during_wait_explains_stop() {
     assert_eq!(ends, [BusyEnd::WorkloadStaysDown]);
 }
 
+/// Two workers have one replica each, and an administrator has tainted one of them.
+#[test]
+fn taint_does_not_lift_pdb() {
+    let runs = in_parallel(&[161_901_323], |&seed| busy(seed, controllers));
+    let found = runs.iter().flat_map(|run| &run.counterexamples);
+    assert_eq!(found.map(ToString::to_string).collect::<String>(), "");
+}
+
 #[test]
 fn busy_cluster_stops_only_for_real_damage() {
     let first = number("SEED").unwrap_or(0);

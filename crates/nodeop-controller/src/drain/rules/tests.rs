@@ -304,7 +304,15 @@ fn unsatisfiable_pdbs_make_pod_never_evictable() {
         rule(&[pinned(), open_pdb(), open_pdb()]),
         Rule::NeverEvictable
     );
-    assert_eq!(rule(&[open_pdb(), tainted]), Rule::NeverEvictable);
+    let lacks_second_pod = Given::Pdb(Pdb::with_pods(2).requiring(1).healthy(1));
+    assert_eq!(rule(&[lacks_second_pod, tainted]), Rule::NeverEvictable);
+}
+
+#[test]
+fn pdb_counts_while_tainted_node_has_ready_replica() {
+    let taint = json!({"key": "example.com/maintenance", "effect": "NoSchedule"});
+    let tainted = Given::OtherNode(json!({"spec": {"taints": [taint]}}));
+    assert_eq!(rule(&[open_pdb(), tainted]), Rule::SpareReplica);
 }
 
 #[test]
