@@ -154,7 +154,10 @@ async fn print_overview_as_json(connection: &Connection, scope: Scope) -> anyhow
     }
     let mut items: Vec<_> = listing.objects.into_iter().map(|(_, item)| item).collect();
     // As in the table, an upgrade stands for its NodeOps.
-    items.retain(|item| !item.labels().contains_key(LABEL_NODEOPUPGRADE));
+    items.retain(|item| {
+        !item.labels().contains_key(LABEL_NODEOPUPGRADE)
+            || item.metadata.deletion_timestamp.is_some()
+    });
     let nodes: Vec<Value> = connection
         .nodes()
         .await?

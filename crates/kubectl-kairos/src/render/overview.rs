@@ -16,7 +16,8 @@ use crate::state::inventory::{kairos_version, other_boot_state};
 use crate::state::object::{Object, Scope};
 use crate::state::operation::{Kind, age};
 
-/// Returns one row per object. The NodeOp of an upgrade is represented by the upgrade.
+/// Returns one row per object. The NodeOp of an upgrade is represented by the upgrade, except while
+/// that NodeOp is being deleted. The upgrade may be gone long before its nodes are released.
 pub(crate) fn objects(
     objects: &[Object],
     scope: Scope,
@@ -24,8 +25,11 @@ pub(crate) fn objects(
     now: Timestamp,
 ) -> Vec<String> {
     let rows = objects.iter().filter_map(|object| {
+        let is_deleting = object.metadata().deletion_timestamp.is_some();
         let (phase, progress, message) = match object {
-            Object::Operation(operation) if operation.has_parent(Kind::Upgrade) => return None,
+            Object::Operation(operation) if operation.has_parent(Kind::Upgrade) && !is_deleting => {
+                return None;
+            }
             Object::Operation(operation) => {
                 let done = operation.counts().done;
                 (operation.phase_label(), done, operation.message())
@@ -163,6 +167,16 @@ mod tests {
         team        nodeopupgrade/op   Running    1/3             1m5s   -
         team        osartifact/my      Building   5/6 build-iso   1m5s   -
         ");
+    }
+
+    #[test]
+    fn node_op_of_deleted_upgrade_gets_row() {
+        let mut child = operation("Running", &[]);
+        child.metadata.labels = Some([(LABEL_NODEOPUPGRADE.to_owned(), "op".to_owned())].into());
+        child.metadata.deletion_timestamp = child.metadata.creation_timestamp.clone();
+        let all = [Object::Operation(Box::new(child))];
+        let table = plain(&objects(&all, Scope::Namespace, None, at(65)));
+        assert!(table.contains("nodeop/op"), "{table}");
     }
 
     #[test]
