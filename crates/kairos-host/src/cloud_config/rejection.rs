@@ -47,8 +47,8 @@ impl From<Mistake> for Rejection {
                 "Correct the value. Permissions are 0644 in stages, and \"0644\" in write_files."
             }
             MistakeKind::UnknownKey => {
-                "Correct or remove the key. A boot reads stages, write_files, runcmd, users, \
-                 ssh_authorized_keys and hostname."
+                "Correct the key's spelling or indentation, or remove the key. At the top level, a \
+                 boot reads stages, write_files, runcmd, users, ssh_authorized_keys and hostname."
             }
             MistakeKind::Syntax
             | MistakeKind::ControlCharacter
