@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use strum::{AsRefStr, Display, EnumIter, EnumString};
 
 use crate::lenient::readable_fields;
+use crate::text::escape_for_kubelet;
 
 pub use result::{StepResult, code_of};
 
@@ -186,12 +187,10 @@ impl UpgradeOptions {
             step.to_string(),
             format!("--options={options}"),
         ];
-        // The kubelet expands `$(NAME)`, and turns `$$` into `$`.
         command.extend(
             exclude_paths
                 .iter()
-                .map(|path| path.replace('$', "$$"))
-                .map(|path| format!("--exclude-path={path}")),
+                .map(|path| format!("--exclude-path={}", escape_for_kubelet(path))),
         );
         command
     }

@@ -1,4 +1,4 @@
-//! Turns the bytes of a user's file, Secret or ConfigMap into text.
+//! Turns the bytes of a user's file, Secret or ConfigMap into text, and passes text to a container.
 
 use std::fmt;
 
@@ -25,6 +25,12 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
         (text, _, false) => Ok(text.into_owned()),
         (_, _, true) => Err(NotText),
     }
+}
+
+/// Escapes text for the command, the arguments or a variable of a container, so that the process
+/// gets it unchanged. The kubelet expands `$(NAME)` there, and turns `$$` into `$`.
+pub fn escape_for_kubelet(text: &str) -> String {
+    text.replace('$', "$$")
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ use api_types::names::{
     WATCHDOG_CONTAINER,
 };
 use api_types::nodeop::{NodeOp, NodeOpSpec};
+use api_types::text::escape_for_kubelet;
 use api_types::{ImageReference, Purpose};
 use clap::builder::NonEmptyStringValueParser;
 use k8s_openapi::api::batch::v1::{
@@ -776,13 +777,8 @@ fn agent_container(spec: &NodeOpSpec, settings: &BuildSettings, arguments: &[&st
     }
 }
 
-/// Escapes `$` so that the arguments reach the process unchanged. The kubelet expands `$(NAME)`,
-/// and turns `$$` into `$`.
 fn escape_arguments(arguments: &[&str]) -> Vec<String> {
-    arguments
-        .iter()
-        .map(|argument| argument.replace('$', "$$"))
-        .collect()
+    arguments.iter().copied().map(escape_for_kubelet).collect()
 }
 
 fn variable(name: &str, value: &str) -> EnvVar {

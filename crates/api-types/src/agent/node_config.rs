@@ -15,6 +15,7 @@ use crate::names::ENV_CLOUD_CONFIG;
 use crate::nodeconfig::{ConfigSource, default_fallback_after_seconds};
 use crate::nodeop::{DrainOptions, InputMount, InputVolume, Inputs, NodeOpSpec, PreflightCommand};
 use crate::nodeopupgrade::UpgradeDrainOptions;
+use crate::text::escape_for_kubelet;
 
 /// The subcommand of the node agent.
 const SUBCOMMAND: &str = "node-config";
@@ -92,9 +93,9 @@ pub fn spec(namespace: &str, name: &str, content: ConfigSource<'_>) -> NodeOpSpe
 }
 
 fn inline_inputs(text: &str) -> Inputs {
-    // The kubelet expands `$(NAME)`, and turns `$$` into `$`. No container starts with a NUL in a
-    // variable, so the preflight gets another control character to reject.
-    let value = text.replace('$', "$$").replace('\0', "\u{1}");
+    // No container starts with a NUL in a variable, so the preflight gets another control character
+    // to reject.
+    let value = escape_for_kubelet(text).replace('\0', "\u{1}");
     Inputs {
         env: vec![EnvVar {
             name: ENV_CLOUD_CONFIG.to_owned(),

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use anyhow::{bail, ensure};
 use api_types::NodeOp;
 use api_types::names::{ANNOTATION_DRAIN_DEFAULTS, VALUE_UPGRADE};
+use api_types::text::escape_for_kubelet;
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
@@ -112,8 +113,7 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
     if arguments.chroot {
         command.splice(0..0, ["chroot", HOST]);
     }
-    // The kubelet expands `$(NAME)`, and turns `$$` into `$`.
-    let command: Vec<String> = command.iter().map(|arg| arg.replace('$', "$$")).collect();
+    let command: Vec<String> = command.into_iter().map(escape_for_kubelet).collect();
     let mut spec = json!({
         "command": command,
         "nodeSelector": arguments.rollout.selector.as_deref().map(selector::parse).transpose()?,

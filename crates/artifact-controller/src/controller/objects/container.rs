@@ -1,6 +1,7 @@
 //! Builds the container of one step: its image, its command and its privileges.
 
 use api_types::osartifact::StepResources;
+use api_types::text::escape_for_kubelet;
 use k8s_openapi::api::core::v1::{
     AppArmorProfile, Capabilities, Container, EnvVar, ResourceRequirements, SeccompProfile,
     SecurityContext,
@@ -113,9 +114,8 @@ fn command(step: &Step) -> Vec<String> {
     command.extend(step.options.iter().copied().flat_map(RunOption::into_args));
     command.push("--".to_owned());
     let args = step.commands.join(&THEN.to_owned());
-    // Escape `$`. In a build argument, Kubernetes would otherwise turn `$$` into `$`, and replace
-    // `$(NAME)` with a value from `buildEnv`.
-    command.extend(args.iter().map(|arg| arg.replace('$', "$$")));
+    // In a build argument, `$(NAME)` would otherwise become a value from `buildEnv`.
+    command.extend(args.iter().map(|arg| escape_for_kubelet(arg)));
     command
 }
 
