@@ -784,7 +784,7 @@ fn escape_arguments(arguments: &[&str]) -> Vec<String> {
 fn variable(name: &str, value: &str) -> EnvVar {
     EnvVar {
         name: name.to_owned(),
-        value: Some(value.to_owned()),
+        value: Some(escape_for_kubelet(value)),
         ..EnvVar::default()
     }
 }

@@ -326,6 +326,17 @@ fn spec_text_reaches_only_intended_fields() {
     insta::assert_snapshot!(all.map(|object| places(&object, &fields)).join("\n\n"));
 }
 
+/// The kubelet expands `$` in a variable, but not in the path of a mount.
+#[test]
+fn host_dir_names_mount_with_dollars() {
+    let node_op = node_op(&json!({"command": ["true"], "hostMountPath": "/a$$b"}));
+    let job = job(&node_op, "a", NodeRole::Worker, &flags(), None);
+    let pod = job.spec.unwrap().template.spec.unwrap();
+    let mut variables = pod.containers[0].env.iter().flatten();
+    let host_dir = variables.find(|variable| variable.name == ENV_HOST_DIR);
+    assert_eq!(host_dir.unwrap().value.as_deref(), Some("/a$$$$b"));
+}
+
 #[test]
 fn resource_claims_are_left_out() {
     let named = json!({"limits": {"cpu": "1"}, "claims": [{"name": "gpu"}]});
