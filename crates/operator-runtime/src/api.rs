@@ -1,6 +1,7 @@
 //! Requests to the API server. Each has a deadline, and only the leader writes.
 
 mod publish;
+mod status;
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -15,7 +16,6 @@ use kube::api::{
     DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Preconditions,
 };
 use kube::core::Request;
-use kube::core::object::HasStatus;
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -23,12 +23,11 @@ use serde_json::{Value, json};
 
 pub use crate::client::{ApiError, CATEGORIES, ErrorKind};
 use crate::client::{Clients, deadline};
+use crate::copies::Copies;
 use crate::events::{Delivery, EventRecorder};
 use crate::lease::Leadership;
-use crate::merge_patch::difference;
 use crate::metrics::Counters;
 use crate::report::Report;
-use crate::text::flatten_messages;
 use crate::untrusted::{self, Untrusted};
 
 /// Result of a request.
@@ -92,6 +91,8 @@ pub struct Requests {
     pub identity: String,
     /// The queue of Events; see [`publish`](Self::publish).
     pub events: EventRecorder,
+    /// The last known versions of large custom resources.
+    pub(crate) copies: Copies,
 }
 
 impl Requests {
@@ -109,6 +110,7 @@ impl Requests {
             now: Arc::new(Timestamp::now),
             identity: "test".to_owned(),
             events: EventRecorder::new(client, timeout, Delivery::Awaited, Counters::default()),
+            copies: Copies::default(),
         }
     }
 
@@ -350,36 +352,6 @@ impl Requests {
             dry_run: false,
             field_manager: Some(self.manager.to_owned()),
         }
-    }
-
-    /// Patches the object's status to `after`. Returns `None` if the object was changed or deleted
-    /// since it was read, in which case the caller must observe and decide again.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`write`](Self::write), unless the object is gone or has changed.
-    pub async fn write_status<K: Namespaced + HasStatus<Status: Serialize>>(
-        &self,
-        object: &K,
-        after: &K::Status,
-    ) -> Result<Option<K>> {
-        let namespace = object.namespace().unwrap_or_default();
-        let name = object.name_any();
-        let kind = K::kind(&()).to_lowercase();
-        let resource = Request::new(K::url_path(&(), Some(&namespace)));
-        let mut after = json!(after);
-        flatten_messages(&mut after);
-        let change = difference(&json!(object.status()), &after);
-        let patch = Patch::Merge(json!({
-            // The API server responds with 409 if the UID or the resourceVersion has changed.
-            "metadata": {"uid": object.uid(), "resourceVersion": object.resource_version()},
-            "status": change.unwrap_or_else(|| json!({})),
-        }));
-        let params = PatchParams::apply(self.manager);
-        let patch = resource.patch_subresource("status", &name, &params, &patch);
-        let request = untrusted::request(&self.clients.api, patch);
-        let action = format!("write the status of {kind} {namespace}/{name}");
-        unless_changed(self.write(&action, request).await)
     }
 
     /// Deletes the object with this name, if it still has this UID.

@@ -13,7 +13,7 @@
 //!   with all its tasks and built again. After SIGTERM it has a grace period to finish its work.
 //! - **Reading.** Any object may be hostile, so [`untrusted`] parses one at a time and only the
 //!   fields that are used. [`watch`] and [`namespaces`] build watches on it, and [`stored`] reads
-//!   custom resources that may not match their type.
+//!   custom resources that may not match their type. `copies` spares the transfer of large ones.
 //! - **Reconciling.** [`reconcile::run_controller`] measures reconciles, and retries failures with
 //!   exponential backoff per object.
 //! - **Writing.** [`api::Requests`] gives every request a deadline, and rejects writes once this
@@ -30,6 +30,7 @@ pub mod args;
 pub mod backoff;
 pub mod client;
 pub mod conditions;
+mod copies;
 mod events;
 mod lease;
 mod logging;

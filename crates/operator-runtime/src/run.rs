@@ -14,6 +14,7 @@ use crate::admin::{self, Readiness};
 use crate::api::Requests;
 use crate::args::RuntimeArgs;
 use crate::client::Clients;
+use crate::copies::Copies;
 use crate::events::{Delivery, EventRecorder};
 use crate::lease::{Leadership, LeaseHolder, ObservedLease, request_timeout};
 use crate::metrics::Metrics;
@@ -150,6 +151,7 @@ async fn run_once(
             now: Arc::new(Timestamp::now),
             identity: identity.to_owned(),
             events: events.clone(),
+            copies: Copies::default(),
         },
         readiness,
         metrics: metrics.clone(),

@@ -4,13 +4,14 @@
 //! then fail as a whole. kube's `DeserializeGuard` avoids that, but does not name the bad field.
 //! For built-in kinds, see [`untrusted`].
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, Request};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
+use kube::api::{ApiResource, DynamicObject, GetParams, Patch, PatchParams, Request};
 use kube::{Api, Resource, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::api::{self, ErrorKind, Namespaced, Requests, unless_changed};
 use crate::conditions;
+use crate::copies::{Key, Metadata};
 use crate::names::{short_hash, truncate};
 use crate::report::Report;
 use crate::text::one_line;
@@ -36,8 +37,18 @@ pub enum Stored<K> {
     Unreadable(Box<Unreadable>),
 }
 
-/// Returns the object, or the reason why it cannot be read. Returns `None` if the object does not
-/// exist.
+impl<K: Resource> Stored<K> {
+    /// Returns the metadata, which is always readable.
+    pub fn metadata(&self) -> &ObjectMeta {
+        match self {
+            Self::Readable(object) => object.meta(),
+            Self::Unreadable(unreadable) => &unreadable.object.metadata,
+        }
+    }
+}
+
+/// Returns the object as the API server has it now, or the reason why it cannot be read. Returns
+/// `None` if the object does not exist. A large object is transferred only if it has changed.
 ///
 /// # Errors
 ///
@@ -47,7 +58,31 @@ pub async fn read<K: Namespaced>(
     namespace: &str,
     name: &str,
 ) -> api::Result<Option<Stored<K>>> {
-    Ok(get::<K>(requests, namespace, name).await?.map(parse))
+    let key = Key::new::<K>(namespace, name);
+    let action = format!("get {} {namespace}/{name}", K::kind(&()).to_lowercase());
+    let api = objects::<K>(requests, namespace);
+    if let Some(copy) = requests.copies.get(&key) {
+        let get = Request::new(api.resource_url()).get_metadata(name, &GetParams::default());
+        let request = untrusted::request::<Metadata>(&requests.clients.api, get);
+        if let Some(live) = unless_changed(requests.read(&action, request).await)?
+            && copy.matches(&live.metadata)
+            && let Ok(object) = serde_json::from_str(&copy.json)
+        {
+            return Ok(Some(Stored::Readable(object)));
+        }
+        requests.copies.forget(&key);
+    }
+    let Some(object) = requests.read(&action, untrusted::get(&api, name)).await? else {
+        return Ok(None);
+    };
+    let value = json!(object);
+    Ok(Some(match serde_path_to_error::deserialize(&value) {
+        Ok(parsed) => {
+            requests.copies.keep(key, &value);
+            Stored::Readable(parsed)
+        }
+        Err(error) => Stored::Unreadable(Box::new(unreadable::<K>(object, error))),
+    }))
 }
 
 /// Like [`read`], for an object that a watch or an earlier request has returned. Also returns
@@ -61,19 +96,8 @@ pub async fn read_again<K: Namespaced>(
     shown: &impl Resource,
 ) -> api::Result<Option<Stored<K>>> {
     let namespace = shown.namespace().unwrap_or_default();
-    let found = get::<K>(requests, &namespace, &shown.name_any()).await?;
-    let same = found.filter(|found| found.metadata.uid == shown.meta().uid);
-    Ok(same.map(parse))
-}
-
-async fn get<K: Namespaced>(
-    requests: &Requests,
-    namespace: &str,
-    name: &str,
-) -> api::Result<Option<DynamicObject>> {
-    let action = format!("get {} {namespace}/{name}", K::kind(&()).to_lowercase());
-    let api = objects::<K>(requests, namespace);
-    requests.read(&action, untrusted::get(&api, name)).await
+    let found = read::<K>(requests, &namespace, &shown.name_any()).await?;
+    Ok(found.filter(|found| found.metadata().uid == shown.meta().uid))
 }
 
 fn objects<K: Namespaced>(requests: &Requests, namespace: &str) -> Api<DynamicObject> {
@@ -81,20 +105,19 @@ fn objects<K: Namespaced>(requests: &Requests, namespace: &str) -> Api<DynamicOb
     Api::namespaced_with(client, namespace, &ApiResource::erase::<K>(&()))
 }
 
-fn parse<K: Namespaced>(object: DynamicObject) -> Stored<K> {
-    let error = match serde_path_to_error::deserialize(json!(object)) {
-        Ok(parsed) => return Stored::Readable(parsed),
-        Err(error) => error,
-    };
+fn unreadable<K: Namespaced>(
+    object: DynamicObject,
+    error: serde_path_to_error::Error<serde_json::Error>,
+) -> Unreadable {
     untrusted::UNREADABLE_OBJECTS.inc();
     let path = error.path().to_string();
     let kind = K::kind(&()).to_lowercase();
     let message = message(&kind, &path, &error.into_inner().to_string());
-    Stored::Unreadable(Box::new(Unreadable {
+    Unreadable {
         object,
         message,
         is_in_status: path.starts_with("status"),
-    }))
+    }
 }
 
 /// Returns a message that names the field and the remedy. It leaves out serde's error, which may

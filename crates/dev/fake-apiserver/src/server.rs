@@ -1,13 +1,15 @@
 //! A fake API server whose responses come from a function.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use http::header::ACCEPT;
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use kube::Client;
 use kube::client::Body;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tower_test::mock::SendResponse;
 
 use crate::call::{Answer, Call, rejection};
@@ -15,13 +17,43 @@ use crate::objects::Objects;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
-type Responder = SendResponse<Response<Body>>;
+/// Sends the response to one request.
+struct Responder {
+    channel: SendResponse<Response<Body>>,
+    /// `true` if the request accepts only the metadata of one object.
+    wants_metadata: bool,
+    sent_bytes: Arc<AtomicUsize>,
+}
+
+impl Responder {
+    fn send_json(self, code: u16, body: &Value) {
+        let text = if self.wants_metadata && code < 300 {
+            let metadata = &body["metadata"];
+            json!({"apiVersion": "meta.k8s.io/v1", "kind": "PartialObjectMetadata",
+                "metadata": metadata})
+            .to_string()
+        } else {
+            body.to_string()
+        };
+        self.send(code, text);
+    }
+
+    fn send(self, code: u16, body: String) {
+        self.sent_bytes.fetch_add(body.len(), Ordering::Relaxed);
+        let body = Body::from(body.into_bytes());
+        let response = Response::builder().status(code).body(body);
+        self.channel.send_response(response.unwrap());
+    }
+}
 
 /// Returns a client whose requests go to `take`, in the order of their arrival.
-fn connect(mut take: impl FnMut(Call, Responder) + Send + 'static) -> Client {
+fn connect(
+    sent_bytes: Arc<AtomicUsize>,
+    mut take: impl FnMut(Call, Responder) + Send + 'static,
+) -> Client {
     let (service, mut handle) = tower_test::mock::pair::<Request<Body>, Response<Body>>();
     tokio::spawn(async move {
-        while let Some((request, responder)) = handle.next_request().await {
+        while let Some((request, channel)) = handle.next_request().await {
             let (parts, body) = request.into_parts();
             let bytes = body.collect().await.unwrap().to_bytes();
             let call = Call {
@@ -30,15 +62,20 @@ fn connect(mut take: impl FnMut(Call, Responder) + Send + 'static) -> Client {
                 query: parts.uri.query().unwrap_or_default().to_owned(),
                 body: serde_json::from_slice(&bytes).unwrap_or(Value::Null),
             };
+            let accept = parts
+                .headers
+                .get(ACCEPT)
+                .map(|value| value.to_str().unwrap());
+            let responder = Responder {
+                channel,
+                wants_metadata: accept
+                    .is_some_and(|types| types.contains("as=PartialObjectMetadata;")),
+                sent_bytes: Arc::clone(&sent_bytes),
+            };
             take(call, responder);
         }
     });
     Client::new(service, "default")
-}
-
-fn response(code: u16, body: &Value) -> Response<Body> {
-    let body = Body::from(serde_json::to_vec(body).unwrap());
-    Response::builder().status(code).body(body).unwrap()
 }
 
 async fn watch(objects: Arc<Mutex<Objects>>, call: Call, responder: Responder) {
@@ -46,7 +83,7 @@ async fn watch(objects: Arc<Mutex<Objects>>, call: Call, responder: Responder) {
         tokio::time::sleep(WATCH_INTERVAL).await;
         let events = objects.lock().unwrap().events(&call);
         if !events.is_empty() {
-            return responder.send_response(Response::new(Body::from(events.into_bytes())));
+            return responder.send(200, events);
         }
     }
 }
@@ -83,6 +120,7 @@ pub struct ApiServer {
     client: Client,
     requests: Arc<Mutex<Vec<Call>>>,
     in_flight: Arc<Mutex<InFlight>>,
+    sent_bytes: Arc<AtomicUsize>,
 }
 
 /// Counts of requests in flight.
@@ -100,20 +138,21 @@ impl ApiServer {
         let log = Arc::clone(&requests);
         let waiting = Arc::clone(&in_flight);
         let mut unanswered = Vec::new();
-        let client = connect(move |call, responder| {
+        let sent_bytes = Arc::default();
+        let client = connect(Arc::clone(&sent_bytes), move |call, responder| {
             let reply = reply(&call);
             log.lock().unwrap().push(call.clone());
             let mut in_flight = waiting.lock().unwrap();
             in_flight.max = in_flight.max.max(in_flight.current + 1);
             match reply {
-                Reply::Json(code, body) => responder.send_response(response(code, &body)),
+                Reply::Json(code, body) => responder.send_json(code, &body),
                 Reply::Later(delay, code, body) => {
                     in_flight.current += 1;
                     let waiting = Arc::clone(&waiting);
                     tokio::spawn(async move {
                         tokio::time::sleep(delay).await;
                         waiting.lock().unwrap().current -= 1;
-                        responder.send_response(response(code, &body));
+                        responder.send_json(code, &body);
                     });
                 }
                 Reply::Watch(objects) => drop(tokio::spawn(watch(objects, call, responder))),
@@ -127,6 +166,7 @@ impl ApiServer {
             client,
             requests,
             in_flight,
+            sent_bytes,
         }
     }
 
@@ -150,6 +190,11 @@ impl ApiServer {
     pub fn paths(&self) -> Vec<String> {
         let requests = self.requests();
         requests.into_iter().map(|call| call.path).collect()
+    }
+
+    /// Returns the size of all response bodies so far.
+    pub fn sent_bytes(&self) -> usize {
+        self.sent_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the largest number of requests that were in flight at the same time.

@@ -11,7 +11,7 @@ use api_types::nodeop::{NodeOp, NodeOpStatus};
 use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
 use api_types::rollout::{PreRolloutJobState, RolloutStatus};
 use kube::ResourceExt as _;
-use kube::core::{DynamicObject, ObjectMeta, PartialObjectMetaExt as _};
+use kube::core::{DynamicObject, PartialObjectMetaExt as _};
 use operator_runtime::api::{ApiError, Namespaced, Result};
 use operator_runtime::conditions;
 use operator_runtime::owners::is_owned_by;
@@ -33,7 +33,7 @@ pub(crate) enum Hold {
 
 impl Hold {
     fn of<K: Namespaced>(owner: Option<&Stored<K>>, paused: fn(&K) -> bool) -> Option<Self> {
-        match owner.filter(|owner| metadata(owner).deletion_timestamp.is_none()) {
+        match owner.filter(|owner| owner.metadata().deletion_timestamp.is_none()) {
             Some(Stored::Readable(owner)) => paused(owner).then_some(Self::Paused),
             Some(Stored::Unreadable(owner)) => is_paused(&owner.object).then_some(Self::Paused),
             None => Some(Self::Gone),
@@ -82,7 +82,7 @@ pub(crate) async fn blocker(context: &Context, node_op: &NodeOp) -> Result<Optio
     if let Some(hold) = Hold::of(config.as_ref(), |config| config.spec.paused) {
         return Ok(Some(hold.blocker("NodeConfig")));
     }
-    let generation = config.and_then(|config| metadata(&config).generation);
+    let generation = config.and_then(|config| config.metadata().generation);
     let message = "No further node starts until the edit of the NodeConfig has taken effect.";
     Ok((generation != config_generation(node_op)).then(|| Blocker::new(Reason::Pending, message)))
 }
@@ -179,16 +179,9 @@ async fn read_owner<K: Namespaced>(
     let namespace = node_op.namespace().unwrap_or_default();
     let found = stored::read::<K>(&context.requests, &namespace, name).await?;
     Ok(found.filter(|found| {
-        let owner = metadata(found).clone().into_response_partial::<K>();
+        let owner = found.metadata().clone().into_response_partial::<K>();
         is_owned_by(node_op, &owner)
     }))
-}
-
-fn metadata<K: Namespaced>(owner: &Stored<K>) -> &ObjectMeta {
-    match owner {
-        Stored::Readable(owner) => owner.meta(),
-        Stored::Unreadable(unreadable) => &unreadable.object.metadata,
-    }
 }
 
 fn is_paused(owner: &DynamicObject) -> bool {

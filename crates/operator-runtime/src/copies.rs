@@ -1,0 +1,96 @@
+//! Keeps the last known version of large custom resources, so that they are not transferred again.
+//!
+//! The status of an upgrade of 1,000 nodes has hundreds of kilobytes. Its controller reads it in
+//! every reconcile, and almost always gets what it has just written. With a copy, a read asks only
+//! for the metadata, and so does the response to a write.
+//!
+//! A copy is no cache that can lag: it is used only after the API server has named the same UID and
+//! resourceVersion in the response to a request. Losing a copy costs one full read.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Resource;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::Value;
+
+/// Smaller objects get no copy. Their metadata is a large part of them, so a second request after
+/// each change would cost more than the copy saves.
+const MIN_BYTES: usize = 16 << 10;
+/// Size of all copies together. The API server stores objects of up to about 1.5 MiB.
+const MAX_BYTES: usize = 4 << 20;
+
+/// The response to a request for the metadata of an object.
+#[derive(Deserialize)]
+pub(crate) struct Metadata {
+    pub(crate) metadata: ObjectMeta,
+}
+
+/// Identifies an object by its path.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Key(String);
+
+impl Key {
+    pub(crate) fn new<K: Resource<DynamicType = ()>>(namespace: &str, name: &str) -> Self {
+        Self(format!("{}/{name}", K::url_path(&(), Some(namespace))))
+    }
+}
+
+/// One version of an object, as the API server has stored it.
+pub(crate) struct Version {
+    key: Key,
+    uid: String,
+    resource_version: String,
+    /// Text, because a parsed object can take many times its size.
+    pub(crate) json: String,
+}
+
+impl Version {
+    /// Returns `true` if this metadata belongs to the same version of the same object.
+    pub(crate) fn matches(&self, metadata: &ObjectMeta) -> bool {
+        metadata.uid.as_ref() == Some(&self.uid)
+            && metadata.resource_version.as_ref() == Some(&self.resource_version)
+    }
+}
+
+/// The copies of one process, oldest first. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Copies(Arc<Mutex<VecDeque<Arc<Version>>>>);
+
+impl Copies {
+    pub(crate) fn get(&self, key: &Key) -> Option<Arc<Version>> {
+        self.0.lock().iter().find(|copy| copy.key == *key).cloned()
+    }
+
+    pub(crate) fn forget(&self, key: &Key) {
+        self.0.lock().retain(|copy| copy.key != *key);
+    }
+
+    /// Replaces the copy of an object, and drops the oldest copies if they take too much memory.
+    pub(crate) fn keep(&self, key: Key, object: &Value) {
+        let mut json = object.to_string();
+        let field = |name: &str| object["metadata"][name].as_str().map(str::to_owned);
+        let mut copies = self.0.lock();
+        copies.retain(|copy| copy.key != key);
+        if json.len() >= MIN_BYTES
+            && let Some(uid) = field("uid")
+            && let Some(resource_version) = field("resourceVersion")
+        {
+            json.shrink_to_fit();
+            copies.push_back(Arc::new(Version {
+                key,
+                uid,
+                resource_version,
+                json,
+            }));
+        }
+        while copies.iter().map(|copy| copy.json.len()).sum::<usize>() > MAX_BYTES {
+            copies.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
