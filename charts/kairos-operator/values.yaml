@@ -165,8 +165,7 @@ upgrade:
     digest: ""
 
 # A CronJob that gives one existing NodeOpUpgrade the latest release. Its Pod takes its resources,
-# scheduling, labels and annotations from defaults. It prefers a control-plane node, unless you set
-# a preferred nodeAffinity.
+# scheduling, labels and annotations from defaults.
 autoUpdate:
   # Create the CronJob. Its token amounts to root on the nodes.
   enabled: false
