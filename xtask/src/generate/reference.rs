@@ -3,7 +3,8 @@
 //! is written by hand.
 //!
 //! Each field is described once. A NodeOp shares many fields with an upgrade, so its page only
-//! names those, and a type that several fields use has its table at the first of them.
+//! names those, and a type that several fields use has its table at the first of them. A flat field
+//! of an OSArtifact is only named if `artifacts` has a field of the same name.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -126,6 +127,7 @@ impl<'a> Tables<'a> {
         let mut nested = Vec::new();
         let mut internal = Vec::new();
         let mut common = Vec::new();
+        let mut flat = Vec::new();
         for (name, field) in fields {
             if text(&field["description"]).starts_with(INTERNAL) {
                 internal.push(format!("`{name}`"));
@@ -133,6 +135,10 @@ impl<'a> Tables<'a> {
             }
             if shared.is_some_and(|shared| parts(shared)[path]["properties"][name] == *field) {
                 common.push(format!("`{name}`"));
+                continue;
+            }
+            if text(&field["description"]).ends_with(&format!("Flat form of artifacts.{name}.")) {
+                flat.push(format!("`{name}`"));
                 continue;
             }
             let (mut kind, inner) = kind(field);
@@ -166,6 +172,13 @@ impl<'a> Tables<'a> {
                 kind_name(shared),
                 file_name(shared),
                 common.join(", ")
+            )?;
+        }
+        if !flat.is_empty() {
+            writeln!(
+                self.text,
+                "\nThese fields are the flat form of those in [artifacts](#specartifacts): {}.",
+                flat.join(", ")
             )?;
         }
         if !internal.is_empty() {
@@ -389,6 +402,16 @@ mod tests {
             page.contains("any version: `timers`.") && !page.contains("so far"),
             "{page}"
         );
+    }
+
+    #[test]
+    fn flat_field_with_same_name_is_only_named() {
+        let flat = |of: &str| json!({"description": format!("Builds. Flat form of {of}.")});
+        let fields = json!({"iso": flat("artifacts.iso"), "imageName": flat("image.ref")});
+        let page = page(&crd(&fields)).unwrap();
+        assert!(page.contains("(#specartifacts): `iso`."), "{page}");
+        assert!(page.contains("| `imageName` |"), "{page}");
+        assert!(!page.contains("| `iso` |"), "{page}");
     }
 
     #[test]
