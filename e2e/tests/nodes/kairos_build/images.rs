@@ -67,30 +67,33 @@ const CONVERSION: [&str; 5] = [
     include_str!("../../../../crates/artifact-controller/src/plan/tools/kairos_init.rs"),
 ];
 
-/// Stores all images except [`KAIROS`]. Returns the cache directory for that image, which changes
-/// whenever the conversion does.
-pub(crate) fn put(store: &Store) -> PathBuf {
+/// Stores [`DEBIAN`]. Returns the cache directory for [`KAIROS`], which changes whenever the
+/// conversion does. `kairos_init` is the result of [`put_tools`].
+pub(crate) fn put_debian(store: &Store, kairos_init: &str) -> PathBuf {
     let cache = assets::cache_directory().unwrap();
     let debian = images::debian(&cache, &["apt"]).unwrap();
     store.put(DEBIAN, debian).unwrap();
+    let sources = CONVERSION.concat();
+    cached(&cache, &format!("{VERSION} {kairos_init} {sources}"))
+}
+
+/// Stores the images of the build tools. Returns a value that identifies kairos-init.
+pub(crate) fn put_tools(store: &Store) -> String {
+    let cache = assets::cache_directory().unwrap();
     let worker = operator::binary("artifact-worker").unwrap();
     let tools = images::debian(&cache, &PACKAGES)
         .and_then(operator::with_current_buildah)
         .unwrap()
         .binary("artifact-worker", &worker)
         .unwrap();
-    let kairos_init = match assets::kairos_tools() {
+    match assets::kairos_tools() {
         Some(KairosTools::Directory(_)) => put_binaries(store, tools),
         Some(KairosTools::Images(names)) => {
             store.put(TOOLS, tools).unwrap();
             put_official(store, &cache, &names)
         }
-        None => panic!(
-            "run it by `cargo xtask test nodes --only kairos_build --kairos-tools DIRECTORY`"
-        ),
-    };
-    let sources = CONVERSION.concat();
-    cached(&cache, &format!("{VERSION} {kairos_init} {sources}"))
+        None => panic!("run the test by `cargo xtask test` with `--kairos-tools DIRECTORY`"),
+    }
 }
 
 /// Adds the binaries in the directory to the tools image. Returns a value that identifies

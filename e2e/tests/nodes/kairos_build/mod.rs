@@ -1,33 +1,28 @@
 //! Tests a build with the real Kairos binaries: converts a Debian system into a Kairos image, an
 //! ISO, a raw disk and netboot files. Only `cargo xtask test nodes --only kairos_build` runs it.
 
-mod images;
+pub(crate) mod builder;
+pub(crate) mod images;
 mod plain;
 
 use std::path::Path;
-use std::time::Duration;
 
-use api_types::osartifact::{ArtifactPhase, OSArtifact, OSArtifactStatus};
-use e2e::cluster::Cluster;
-use e2e::nodes::{GATEWAY, NodeSpec, RealNodes};
-use e2e::operator::{self, Spec};
+use api_types::osartifact::OSArtifact;
+use e2e::nodes::GATEWAY;
 use e2e::world::World;
-use e2e::{assets, objects, progress, wait};
-use k8s_openapi::api::core::v1::{PersistentVolume, Secret};
-use kube::Api;
+use e2e::{assets, progress};
+use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
-use tokio::time::Instant;
+use tokio::task::block_in_place;
 
+use builder::{Builder, build, end_ready};
 use images::VERSION;
 
-const NODE: &str = "builder";
 /// Secrets with cloud configs that differ in a comment.
 const CONFIG: &str = "cloud";
 const OTHER_CONFIG: &str = "other-cloud";
 /// The host name in the cloud configs.
 const HOST: &str = "from-the-test";
-/// Timeout for one artifact. On a busy machine, the conversion alone takes 20 minutes.
-const TIMEOUT: Duration = Duration::from_hours(1);
 
 /// Checks the files in a container. `set -x` shows in its log which check has failed.
 const CHECKS: &str = r#"
@@ -67,23 +62,16 @@ is_release /tmp/release
 
 #[tokio::test(flavor = "multi_thread")]
 async fn debian_becomes_iso_disk_and_netboot() {
-    let spec = NodeSpec::new(NODE).loop_devices();
-    let (cluster, nodes) = Cluster::builder().start_with_nodes(&[spec]).await.unwrap();
-    let store = nodes.images().clone();
-    let kairos = tokio::task::spawn_blocking(move || images::put(&store))
-        .await
-        .unwrap();
-    let controller = Spec::new("artifact-controller").arguments([
-        "--allow-insecure-registries".to_owned(),
-        format!("--worker-image={}", images::TOOLS),
-        format!("--auroraboot-image={}", images::AURORABOOT),
-        format!("--buildah-image={}", images::BUILDAH),
-        format!("--kairos-init-image={}", images::KAIROS_INIT),
-    ]);
-    operator::start(&cluster, vec![controller]).await.unwrap();
-    let world = World::new(&cluster, "kairos").await;
+    let builder = Builder::start().await;
+    let Builder {
+        cluster,
+        nodes,
+        world,
+        ..
+    } = &builder;
+    let kairos = block_in_place(|| images::put_debian(nodes.images(), &builder.kairos_init));
     for name in [CONFIG, OTHER_CONFIG] {
-        add_cloud_config(&world, name).await;
+        add_cloud_config(world, name).await;
     }
     if kairos.exists() {
         progress(format!(
@@ -92,13 +80,13 @@ async fn debian_becomes_iso_disk_and_netboot() {
         ));
     } else {
         let proxy = cluster.start_http_proxy().unwrap();
-        convert(&world, &proxy, &nodes, &kairos).await;
+        convert(&builder, &proxy, &kairos).await;
     }
     nodes
         .images()
         .put_directory(images::KAIROS, &kairos)
         .unwrap();
-    build_files(&world).await;
+    build_files(world).await;
 }
 
 fn cloud(name: &str) -> Value {
@@ -113,7 +101,8 @@ async fn add_cloud_config(world: &World<OSArtifact>, name: &str) {
 
 /// Makes a Kairos image and an ISO of the Debian system, and keeps the image in `directory`.
 /// Then another cloud config makes another ISO of the same image.
-async fn convert(world: &World<OSArtifact>, proxy: &str, nodes: &RealNodes, directory: &Path) {
+async fn convert(builder: &Builder, proxy: &str, directory: &Path) {
+    let world = &builder.world;
     let variable = |name: &str, value: &str| json!({"name": name, "value": value});
     let image = json!({
         "buildOptions": {"baseImage": images::DEBIAN, "version": VERSION},
@@ -125,8 +114,7 @@ async fn convert(world: &World<OSArtifact>, proxy: &str, nodes: &RealNodes, dire
     let other = json!({"spec": {"artifacts": {"cloudConfigRef": cloud(OTHER_CONFIG)}}});
     world.patch("converted", other).await;
     end_ready(world, "converted").await;
-    let node = nodes.get(NODE).unwrap();
-    let archive = node.written_path("/var/lib/converted/converted.tar");
+    let archive = builder.file("converted", "tar");
     let source = format!("docker-archive:{}", archive.display());
     let directory = directory.to_owned();
     tokio::task::spawn_blocking(move || assets::copy_image(&source, &directory))
@@ -161,57 +149,4 @@ async fn build_files(world: &World<OSArtifact>) {
         let spec = json!({"image": {"ref": images::KAIROS}, "artifacts": formats});
         build(world, name, spec).await;
     }
-}
-
-/// Builds an artifact, and reports each step. If a step fails, the status message names it, and
-/// the logs of all steps are dumped to a directory.
-async fn build(world: &World<OSArtifact>, name: &str, spec: Value) -> OSArtifactStatus {
-    let volumes: Api<PersistentVolume> = Api::all(world.client.clone());
-    let volume = json!({
-        "metadata": {"name": name},
-        "spec": {
-            "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "50Gi"},
-            "storageClassName": "",
-            "claimRef": {"namespace": world.name(), "name": format!("{name}-artifacts")},
-            "hostPath": {"path": format!("/var/lib/{name}"), "type": "DirectoryOrCreate"},
-        },
-    });
-    objects::create(&volumes, volume).await;
-    let artifact = json!({"metadata": {"name": name}, "spec": spec});
-    world.create::<OSArtifact>(artifact).await;
-    end_ready(world, name).await
-}
-
-/// Waits until the latest edit of an artifact is built.
-async fn end_ready(world: &World<OSArtifact>, name: &str) -> OSArtifactStatus {
-    let started_at = Instant::now();
-    let mut status = OSArtifactStatus::default();
-    let finished = wait::within(TIMEOUT, async || {
-        let seen = world.get(name).await;
-        let generation = seen.metadata.generation;
-        let before = std::mem::replace(&mut status, seen.status.unwrap_or_default());
-        if status.step != before.step {
-            let step = status.step.as_deref().unwrap_or("no further step");
-            progress(format!(
-                "{name}: {} s: {step}",
-                started_at.elapsed().as_secs()
-            ));
-        }
-        let has_finished = matches!(
-            status.phase,
-            Some(ArtifactPhase::Ready | ArtifactPhase::Error)
-        );
-        has_finished && status.observed_generation == generation
-    })
-    .await;
-    assert!(
-        finished,
-        "{name} has not finished within {TIMEOUT:?}: {status:#?}"
-    );
-    assert_eq!(
-        status.phase,
-        Some(ArtifactPhase::Ready),
-        "{name}: {status:#?}"
-    );
-    status
 }
