@@ -41,6 +41,7 @@ jobs:
         - {test: vm_watchdog, firmware: bios, kubernetes: k3s}
         - {test: vm_rollback, firmware: bios, kubernetes: kubelet}
         - {test: vm_files, firmware: bios, kubernetes: kubelet}
+        - {test: vm_artifacts, firmware: uefi, kubernetes: kubelet}
         - {test: vm_interrupted, firmware: bios, kubernetes: kubelet}
         - {test: vm_configuration, firmware: bios, kubernetes: kubelet}
         - {test: vm_guarded_nodeop, firmware: bios, kubernetes: kubelet}

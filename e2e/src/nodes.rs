@@ -22,7 +22,7 @@ pub use assets::{Reason, supported};
 pub use authority::{Authority, Credentials};
 pub(crate) use config::kubeconfig;
 pub use history::{Boot, End};
-pub use machine::{BootMode, Distribution, Machine, System};
+pub use machine::{BootMode, Distribution, Machine, System, has_hardware_virtualization};
 pub use network::GATEWAY;
 pub(crate) use network::address;
 pub use node::Node;

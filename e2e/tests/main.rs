@@ -34,7 +34,7 @@ mod kwok {
 
 mod nodes {
     mod artifact_build;
-    mod kairos_build;
+    pub(crate) mod kairos_build;
     mod node_agent;
     mod node_configuration;
     mod node_control_plane;
@@ -51,6 +51,7 @@ mod nodes {
 }
 
 mod vm {
+    mod vm_artifacts;
     mod vm_configuration;
     mod vm_files;
     mod vm_guarded_nodeop;

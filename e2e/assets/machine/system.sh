@@ -21,6 +21,7 @@ cat > "$root/etc/dracut.conf.d/99-small.conf" << 'EOF'
 compress="lz4"
 i18n_install_all="no"
 drivers=" virtio_pci virtio_blk virtio_net ext4 loop overlay dm_mod af_packet "
+drivers+=" virtio_scsi sr_mod isofs squashfs "
 omit_dracutmodules+=" multipath nfs iscsi nbd fcoe fcoe-uefi cifs plymouth btrfs "
 EOF
 cp "$init" "$root/kairos-init"

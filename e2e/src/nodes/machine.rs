@@ -100,6 +100,15 @@ const GRUB_PACKAGES: &[&str] = &[
     "squashfs-tools",
 ];
 
+/// The files that AuroraBoot copies to an EFI partition, with their Debian packages.
+const SIGNED_LOADERS: [(&str, &str); 2] = [
+    ("shim-signed", "usr/lib/shim/shimx64.efi.signed"),
+    (
+        "grub-efi-amd64-signed",
+        "usr/lib/grub/x86_64-efi-signed/grubx64.efi.signed",
+    ),
+];
+
 /// The last step of the Kairos installer: installs the GRUB file that falls back from an image that
 /// does not boot.
 const AFTER_INSTALL: &str = "
@@ -353,6 +362,22 @@ impl System {
         let is_ready = wait::within(REQUEST, async || trusted_boot.tpm_socket().exists()).await;
         ensure!(is_ready, "swtpm has not started: {}", tpm.log_tail(10));
         Ok(trusted_boot.qemu_options())
+    }
+
+    /// Returns a container image from which AuroraBoot can build an ISO and a disk (blocking).
+    /// Such a machine joins no cluster, so the image has no kubelet.
+    pub fn into_core_image(self) -> anyhow::Result<Image> {
+        for name in ["containerd", "kubelet"] {
+            let units = self.root.join("etc/systemd/system/multi-user.target.wants");
+            fs::remove_file(units.join(format!("{name}.service")))?;
+            fs::remove_file(self.root.join("usr/bin").join(name))?;
+        }
+        SIGNED_LOADERS
+            .iter()
+            .try_fold(self.image()?, |image, (package, path)| {
+                let file = assets::debian_file(root_file_system::MACHINE_RELEASE, package, path)?;
+                image.binary(path, &file)
+            })
     }
 
     /// Returns the container image of the system, to which nodes are upgraded (blocking).
@@ -640,7 +665,7 @@ fn qemu(distribution: &Distribution, firmware: &str, disk: &Path, console: &Path
 
 /// Returns `true` if KVM uses hardware virtualization. Other kinds of KVM run only guests built for
 /// them.
-fn has_hardware_virtualization() -> bool {
+pub fn has_hardware_virtualization() -> bool {
     let is_loaded = |module: &&str| Path::new("/sys/module").join(module).exists();
     Path::new("/dev/kvm").exists() && ["kvm_intel", "kvm_amd"].iter().any(is_loaded)
 }
