@@ -1,6 +1,3 @@
-nodeop:
-  # The node of this controller is upgraded last, and the bad release is to stop at worker-1.
-  nodeSelector: {kubernetes.io/hostname: worker-2}
 artifact:
   # The last step switches this controller on. Until then, it is still being compiled.
   enabled: false
