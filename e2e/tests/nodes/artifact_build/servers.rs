@@ -8,7 +8,7 @@ use e2e::nodes::Authority;
 use e2e::objects;
 use e2e::supervisor::Process;
 use e2e::wait::eventually;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::fixture::{Fixture, sha256};
 use super::serving::WEB;
@@ -166,5 +166,16 @@ fn push_uses_login_and_tls() {
         fixture.create("push", spec).await;
         let status = fixture.end_ready("push").await;
         assert_pushed(cluster, &status, &format!("{host}/edge/tls"), "v1").await;
+
+        // The Dockerfile comes from a Secret, so the image must not repeat its instructions.
+        let get = async |path: &str| {
+            let url = format!("http://{PUSHED}/v2/edge/tls/{path}");
+            serde_json::from_slice::<Value>(&cluster.get(&url).await.unwrap()).unwrap()
+        };
+        let manifest = get("manifests/v1").await;
+        let digest = manifest["config"]["digest"].as_str().unwrap();
+        let config = get(&format!("blobs/{digest}")).await;
+        assert!(config["rootfs"]["diff_ids"].is_array(), "{config}");
+        assert!(!config.to_string().contains("echo pushed"), "{config}");
     });
 }

@@ -143,3 +143,22 @@ impl Registry {
             .with_context(|| format!("{path} is not a manifest"))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    /// Each request has a timeout of its own, and those would add up.
+    #[tokio::test(start_paused = true)]
+    async fn all_requests_share_one_deadline() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let prefix = format!("http://{}", silent.local_addr().unwrap());
+        let registry = Registry::new(&prefix, None).unwrap();
+        let start = Instant::now();
+        let error = registry.bundles("os", "sha256:0").await.unwrap_err();
+        assert_eq!(start.elapsed().as_secs(), 30, "{error:#}");
+    }
+}
