@@ -1,14 +1,16 @@
-//! A proxy between one client and the API server that can withhold responses. It speaks plain HTTP
-//! to the client, and forwards its Authorization header.
+//! A proxy between one client and the API server that can withhold or inspect responses. It speaks
+//! plain HTTP to the client, and forwards its Authorization header.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
+use futures::future::BoxFuture;
 use http::header::HOST;
 use http::{Method, Request, Response, Uri};
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
+use http_body_util::combinators::UnsyncBoxBody;
+use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -20,7 +22,10 @@ use tokio::task::JoinHandle;
 
 use crate::cluster::Cluster;
 
-type Hook = dyn Fn(&Method, &str) -> bool + Send + Sync;
+/// What the client receives. After an error, the client loses the connection.
+pub type Answer = anyhow::Result<Response<UnsyncBoxBody<Bytes, kube::Error>>>;
+
+type Handler = dyn Fn(Client, Request<Body>) -> BoxFuture<'static, Answer> + Send + Sync;
 
 /// A running proxy. Dropping it stops the proxy.
 pub struct Proxy {
@@ -36,6 +41,26 @@ impl Proxy {
         cluster: &Cluster,
         keeps_back: impl Fn(&Method, &str) -> bool + Send + Sync + 'static,
     ) -> anyhow::Result<Self> {
+        let keeps_back = Arc::new(keeps_back);
+        Self::with_handler(cluster, move |upstream, request| {
+            let keeps_back = Arc::clone(&keeps_back);
+            Box::pin(async move {
+                let (method, path) = (request.method().clone(), request.uri().to_string());
+                let answer = upstream.send(request).await?;
+                if keeps_back(&method, &path) {
+                    bail!("the test keeps this answer back");
+                }
+                Ok(answer.map(Body::boxed_unsync))
+            })
+        })
+        .await
+    }
+
+    /// Starts a proxy. `handler` receives each request, and a client that can forward it.
+    pub async fn with_handler<H>(cluster: &Cluster, handler: H) -> anyhow::Result<Self>
+    where
+        H: Fn(Client, Request<Body>) -> BoxFuture<'static, Answer> + Send + Sync + 'static,
+    {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await
             .context("failed to listen")?;
@@ -45,7 +70,7 @@ impl Proxy {
         config.auth_info = AuthInfo::default();
         config.default_retry = false;
         let upstream = Client::try_from(config)?;
-        let task = tokio::spawn(accept(listener, upstream, Arc::new(keeps_back)));
+        let task = tokio::spawn(accept(listener, upstream, Arc::new(handler)));
         Ok(Self { address, task })
     }
 
@@ -61,12 +86,14 @@ impl Drop for Proxy {
     }
 }
 
-async fn accept(listener: TcpListener, upstream: Client, hook: Arc<Hook>) {
+async fn accept(listener: TcpListener, upstream: Client, handler: Arc<Handler>) {
     while let Ok((stream, _)) = listener.accept().await {
+        // Otherwise the last chunk of a response may wait for an acknowledgment.
+        stream.set_nodelay(true).ok();
         let upstream = upstream.clone();
-        let hook = Arc::clone(&hook);
+        let handler = Arc::clone(&handler);
         tokio::spawn(async move {
-            let service = service_fn(|request| serve(&upstream, &*hook, request));
+            let service = service_fn(|request| serve(&upstream, &*handler, request));
             let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
             // An error means that one side has closed the connection.
             drop(connection.await);
@@ -74,21 +101,10 @@ async fn accept(listener: TcpListener, upstream: Client, hook: Arc<Hook>) {
     }
 }
 
-async fn serve(
-    upstream: &Client,
-    hook: &Hook,
-    request: Request<Incoming>,
-) -> anyhow::Result<Response<Body>> {
+async fn serve(upstream: &Client, handler: &Handler, request: Request<Incoming>) -> Answer {
     let (mut parts, body) = request.into_parts();
-    let path = parts.uri.path_and_query().context("no path")?.clone();
-    let method = parts.method.clone();
-    parts.uri = Uri::from(path.clone());
+    parts.uri = Uri::from(parts.uri.path_and_query().context("no path")?.clone());
     parts.headers.remove(HOST);
-    let bytes = body.collect().await?.to_bytes();
-    let request = Request::from_parts(parts, Body::from(bytes.to_vec()));
-    let answer = upstream.send(request).await?;
-    if hook(&method, path.as_str()) {
-        bail!("the test keeps this answer back");
-    }
-    Ok(answer)
+    let body = Body::from(body.collect().await?.to_bytes());
+    handler(upstream.clone(), Request::from_parts(parts, body)).await
 }

@@ -88,7 +88,7 @@ pub(super) struct Addresses {
     pub(super) network_namespace: Option<String>,
     /// URL of the API server for processes next to it.
     pub(super) url: String,
-    etcd: Port,
+    pub(super) etcd: Port,
     etcd_peer: Port,
     pub(super) api_server: SocketAddr,
     /// The port at which this process reaches the API server.

@@ -1,5 +1,6 @@
 //! A running cluster, and the clients, kubeconfigs and processes that tests get from it.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -67,6 +68,11 @@ impl Cluster {
     /// loopback.
     pub fn inner_url(&self) -> &str {
         &self.addresses.url
+    }
+
+    /// Returns the address of etcd for processes next to the API server.
+    pub fn etcd_address(&self) -> SocketAddr {
+        self.addresses.etcd.address
     }
 
     /// Returns the [`Supervisor`] that owns this cluster's processes.
