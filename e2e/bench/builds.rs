@@ -1,4 +1,4 @@
-//! The scenario `builds`: OSArtifacts on a real node, against one container that gets the same
+//! The row `builds`: OSArtifacts on a real node, against one container that gets the same
 //! outputs from the same tools with the fewest commands.
 //!
 //! Both work in a tmpfs of their own, whose usage a sidecar samples. Unlike `du`, that costs next
@@ -40,6 +40,8 @@ const REGISTRY_HOST: &str = "10.99.0.1";
 const MIN_SYSTEM_MEBIBYTES: f64 = 300.0;
 /// Size of the initrd, which is as incompressible as a real one.
 const INITRD_MEBIBYTES: usize = 80;
+/// How often each build runs. An odd number, so that one run is the median.
+const RUNS: usize = 5;
 const TIMEOUT: Duration = Duration::from_mins(20);
 
 /// The sidecar, and its script: prints the MiB in use at each new peak.
@@ -101,8 +103,8 @@ const BUILDS: [Build; 3] = [
     },
 ];
 
-/// Runs each build `runs` times in both forms, and prints the medians.
-pub(crate) async fn run(runs: usize) -> anyhow::Result<()> {
+/// Runs each build in both forms, and prints the medians.
+pub(crate) async fn run() -> anyhow::Result<()> {
     let node = NodeSpec::new(NODE);
     let (cluster, nodes) = Cluster::builder().start_with_nodes(&[node]).await?;
     let store = nodes.images().clone();
@@ -116,10 +118,10 @@ pub(crate) async fn run(runs: usize) -> anyhow::Result<()> {
     let node = nodes.get(NODE)?;
     let mut ports = (5001..).step_by(2);
     for build in &BUILDS {
-        println!("  {} (median of {runs})", build.title);
+        println!("  {} (median of {RUNS})", build.title);
         let mut ours = Vec::new();
         let mut theirs = Vec::new();
-        for port in ports.by_ref().take(runs) {
+        for port in ports.by_ref().take(RUNS) {
             ours.push(Box::pin(by_operator(&cluster, node, build, port)).await?);
             theirs.push(Box::pin(by_hand(&cluster, node, build, port + 1)).await?);
         }

@@ -1,270 +1,326 @@
-//! A cluster with simulated nodes for one measurement.
+//! A cluster with simulated nodes, which the rows of one size use one after the other.
 
-use std::time::Duration;
+use std::cell::Cell;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use api_types::names::LABEL_REBOOT;
-use api_types::nodeop::{NodeOp, NodeOpStatus};
-use e2e::cluster::{Cluster, ControlPlane, simulated_node};
-use e2e::operator::{self, Spec};
-use e2e::supervisor::ProcessHandle;
-use e2e::wait;
-use futures::StreamExt as _;
-use k8s_openapi::api::apps::v1::ReplicaSet;
-use k8s_openapi::api::core::v1::{Node, Pod, ServiceAccount};
-use kube::api::{Patch, PatchParams, PostParams};
-use kube::runtime::WatchStreamExt as _;
-use kube::runtime::wait::await_condition;
-use kube::runtime::watcher::{self, watcher};
-use kube::{Api, Client, ResourceExt as _};
-use serde_json::{Value, json};
-use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use api_types::nodeopupgrade::{NodeOpUpgradeStatus, UpgradePhase};
+use api_types::{NodeConfig, NodeOp, NodeOpUpgrade, OSArtifact};
+use e2e::cluster::{Cluster, ControlPlane};
+use e2e::operator::{self, CONTROLLERS, NAMESPACE, PLUGIN};
+use e2e::world::has_finished;
+use e2e::{progress, wait};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::api::{DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams};
+use kube::core::Request;
+use kube::{Client, Resource};
+use serde::Deserialize as _;
+use serde_json::{Map, Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::OnceCell;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
-/// Timeout of an operation.
-pub(crate) const TIMEOUT: Duration = Duration::from_mins(20);
-/// The boot ID of every node after its reboot.
-pub(crate) const SECOND_BOOT: &str = "second-boot";
-/// The boot ID with which every node starts, so that recorded reboot Pods fit another cluster.
-const FIRST_BOOT: &str = "first-boot";
-/// With these stages, Pods of Jobs succeed after 300 ms.
-const STAGES: &str = include_str!("../tests/kwok/kwok_nodeop/stages.yaml");
-const CONTROLLER: &str = "nodeop-controller";
-/// Label of the nodes, with the value `selected` or `spare`.
-const ROLE_LABEL: &str = "bench";
-/// Name of the NodeOp and of each ReplicaSet.
+use crate::arguments::{Shape, Size};
+use crate::kubelet::{Kubelet, State};
+use crate::waits::Waits;
+use crate::{objects, workloads};
+
+/// Timeout of any wait.
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(30);
+/// The name of each row's operation, which is in the namespace `default`.
 pub(crate) const NAME: &str = "bench";
-/// Number of workloads in [`Workload::Stuck`] and [`Workload::Broken`].
-pub(crate) const STUCK_WORKLOADS: usize = 10;
+pub(crate) const CONTROL_PLANE_NODES: usize = 3;
+const MAX_REQUESTS: usize = 16;
 
-/// What runs on each selected node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Workload {
-    None,
-    /// One Pod of a ReplicaSet, whose replacement starts on a spare node.
-    Evictable,
-    /// One Pod whose PDB allows no disruption, because another replica cannot be scheduled.
-    Blocked,
-    /// One Pod each of several workloads in as many namespaces, whose replacements never start.
-    Stuck,
-    /// Like `Stuck`, but the first node has no Pods. The replacements start on the first node, and
-    /// never become Ready.
-    Broken,
-}
+/// A kind of object. The objects themselves are JSON, which is much faster in a debug build.
+pub(crate) trait Kind: Resource<DynamicType = ()> {}
 
-/// Numbers of the controller's requests so far.
-pub(crate) struct Requests {
-    pub(crate) all: usize,
-    pub(crate) events: usize,
-}
+impl<K: Resource<DynamicType = ()>> Kind for K {}
+
+/// The status of any operation. That of an upgrade has the fields of the other kinds too.
+pub(crate) type Status = NodeOpUpgradeStatus;
 
 pub(crate) struct Fixture {
-    pub(crate) client: Client,
-    /// The nodes that the NodeOp selects.
-    pub(crate) selected: Vec<String>,
-    pub(crate) settle: Duration,
-    reboots: JoinHandle<()>,
-    cluster: Cluster,
+    pub(crate) size: Size,
+    pub(crate) shape: Shape,
+    pub(crate) kubelet: Arc<Kubelet>,
+    pub(crate) waits: Waits,
+    client: Client,
+    filled: OnceCell<()>,
+    /// The number of busy nodes that earlier rows have drained.
+    drained: Cell<usize>,
+    _tasks: JoinSet<()>,
+    pub(crate) cluster: Cluster,
 }
 
 impl Fixture {
-    /// Starts a cluster with `nodes` nodes, of which the NodeOp selects the first `selected`.
-    pub(crate) async fn start(
-        nodes: usize,
-        selected: usize,
-        workload: Workload,
-        settle: Duration,
-    ) -> anyhow::Result<Self> {
+    /// Starts a cluster with its nodes, but without workloads or controllers.
+    pub(crate) async fn start(size: Size, shape: Shape) -> anyhow::Result<Self> {
         let builder = Cluster::builder()
             .control_plane(ControlPlane::Full)
-            .stages(STAGES)
-            .simulated_nodes_with(nodes, move |index| node(index, selected))
-            // Node leases would take most of the CPU of a small machine.
-            .simulator_argument("--node-lease-duration-seconds=0")
-            .controller_manager_argument("--node-monitor-grace-period=10h");
+            .controller_manager_argument("--node-monitor-grace-period=100h")
+            // These two would still write to each Node while the first row runs.
+            .api_server_argument("--disable-admission-plugins=TaintNodesByCondition")
+            .controller_manager_argument("--controllers=*,-ttl-controller");
         let cluster = Box::pin(builder.start()).await?;
-        operator::install(&cluster, &["nodeop-controller"]).await?;
+        operator::install(&cluster, &CONTROLLERS).await?;
+        let user = format!(
+            "{{apiVersion: v1, kind: ServiceAccount, metadata: {{name: {PLUGIN}}}}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {{name: {PLUGIN}}}
+roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}}
+subjects: [{{kind: ServiceAccount, namespace: {NAMESPACE}, name: {PLUGIN}}}]"
+        );
+        cluster.apply_yaml_in(NAMESPACE, &user).await?;
         let client = cluster.client()?;
+        let kubelet = Arc::new(Kubelet::new(client.clone()));
+        let waits = Waits::default();
+        let mut tasks = JoinSet::new();
+        tasks.spawn(Arc::clone(&kubelet).run());
+        tasks.spawn(waits.clone().follow(client.clone()));
         let fixture = Self {
-            selected: (0..selected).map(node_name).collect(),
-            settle,
-            reboots: tokio::spawn(simulate_reboots(client.clone())),
+            size,
+            shape,
+            kubelet,
+            waits,
             client,
+            filled: OnceCell::new(),
+            drained: Cell::new(0),
+            _tasks: tasks,
             cluster,
         };
-        if matches!(workload, Workload::Stuck | Workload::Broken) {
-            for index in 0..STUCK_WORKLOADS {
-                let name = format!("team-{index}");
-                let namespace =
-                    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
-                fixture.apply(namespace).await?;
-                fixture.deploy(&name, workload).await?;
-            }
-        } else {
-            fixture.deploy("default", workload).await?;
-        }
-        sleep(settle).await;
+        let nodes = (0..size.nodes)
+            .map(objects::worker)
+            .chain((0..CONTROL_PLANE_NODES).map(objects::control_plane_node));
+        fixture.create_all::<Node>(nodes).await?;
+        let bytes = fixture.typical_bytes::<Node>().await?;
+        progress(format!("{} workers of {bytes} bytes each", size.nodes));
         Ok(fixture)
     }
 
-    async fn deploy(&self, namespace: &str, workload: Workload) -> anyhow::Result<()> {
-        let accounts: Api<ServiceAccount> = Api::namespaced(self.client.clone(), namespace);
-        let has_account = wait::until(async || accounts.get("default").await.is_ok()).await;
-        ensure!(has_account, "the default ServiceAccount was not created");
-        // The stages leave a Pod with the image `unpullable` Pending.
-        let (nodes, replacement_image) = match (workload, &self.selected[..]) {
-            (Workload::Broken, [_, others @ ..]) => (others, "unpullable"),
-            (_, all) => (all, "app"),
+    /// Creates the workloads, unless an earlier row has.
+    pub(crate) async fn fill(&self) -> anyhow::Result<()> {
+        let fill = async || {
+            let start = Instant::now();
+            Box::pin(workloads::fill(self)).await?;
+            let bytes = self.typical_bytes::<Pod>().await?;
+            let (pods, seconds) = (self.size.pods, start.elapsed().as_secs());
+            progress(format!("{pods} Pods of {bytes} bytes each in {seconds} s"));
+            anyhow::Ok(())
         };
-        let count = nodes.len();
-        let (replicas, replacement_role) = match workload {
-            Workload::None => return Ok(()),
-            Workload::Evictable => (count, "spare"),
-            Workload::Blocked => (count + 1, "nowhere"),
-            Workload::Stuck => (count, "nowhere"),
-            Workload::Broken => (count, "selected"),
-        };
-        let labels = json!({"app": NAME});
-        let containers = |image| json!([{"name": "app", "image": image}]);
-        // The ReplicaSet adopts these Pods, so each of the nodes has exactly one.
-        for node in nodes {
-            self.apply(json!({
-                "apiVersion": "v1", "kind": "Pod",
-                "metadata": {"name": workload_pod(node), "namespace": namespace, "labels": labels},
-                "spec": {"nodeName": node, "containers": containers("app")},
-            }))
-            .await?;
+        self.filled.get_or_try_init(fill).await.copied()
+    }
+
+    /// Removes what a row has left, once its controllers have stopped.
+    pub(crate) async fn reset(&self) -> anyhow::Result<()> {
+        self.delete_all::<NodeOpUpgrade>().await?;
+        self.delete_all::<NodeConfig>().await?;
+        self.delete_all::<NodeOp>().await?;
+        self.delete_all::<OSArtifact>().await?;
+        self.delete_all::<Job>().await?;
+        self.delete_all::<Pod>().await?;
+        self.kubelet.state.send_replace(State::default());
+        for node in self.list::<Node>(&ListParams::default()).await? {
+            let removals = |field: &str| -> Map<String, Value> {
+                let keys = node["metadata"][field]
+                    .as_object()
+                    .into_iter()
+                    .flat_map(Map::keys);
+                keys.filter(|key| key.starts_with("operator.kairos.io/"))
+                    .map(|key| (key.clone(), Value::Null))
+                    .collect()
+            };
+            let (labels, annotations) = (removals("labels"), removals("annotations"));
+            if !annotations.is_empty() {
+                let patch = json!({"metadata": {"labels": labels, "annotations": annotations},
+                    "spec": {"unschedulable": null}});
+                self.patch::<Node>(&node, patch).await?;
+            }
         }
-        let spec = json!({"nodeSelector": {ROLE_LABEL: replacement_role},
-            "containers": containers(replacement_image)});
-        let metadata = json!({"name": NAME, "namespace": namespace});
-        self.apply(json!({
-            "apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata,
-            "spec": {
-                "replicas": replicas,
-                "selector": {"matchLabels": labels},
-                "template": {"metadata": {"labels": labels}, "spec": spec},
-            },
-        }))
-        .await?;
-        let sets: Api<ReplicaSet> = Api::namespaced(self.client.clone(), namespace);
-        let is_ready = wait::until(async || {
-            let status = sets.get(NAME).await.ok().and_then(|set| set.status);
-            status.and_then(|status| status.ready_replicas) == i32::try_from(count).ok()
+        workloads::until_all_ready(self).await
+    }
+
+    /// Returns busy nodes that still have all their Pods.
+    pub(crate) fn take_busy_nodes(&self, count: usize) -> Vec<String> {
+        let first = self.drained.replace(self.drained.get() + count);
+        (first..first + count).map(objects::worker_name).collect()
+    }
+
+    /// Returns the name of a spare node.
+    pub(crate) fn spare_node(&self, index: usize) -> String {
+        objects::worker_name(workloads::busy_nodes(self.size) + index)
+    }
+
+    /// Creates the row's operation.
+    pub(crate) async fn create<K: Kind>(&self, spec: Value) -> anyhow::Result<()> {
+        let mut operation = operation();
+        operation["spec"] = spec;
+        self.create_all::<K>([operation].into_iter()).await
+    }
+
+    /// Edits the row's operation, and waits until its controller has seen the edit.
+    pub(crate) async fn edit<K: Kind>(&self, spec: Value) -> anyhow::Result<()> {
+        let edited = self.patch::<K>(&operation(), json!({"spec": spec})).await?;
+        let generation = edited["metadata"]["generation"].as_i64();
+        self.until::<K>(|status| status.observed_generation >= generation)
+            .await
+    }
+
+    /// Returns the status of the row's operation.
+    pub(crate) async fn status<K: Kind>(&self) -> anyhow::Result<Status> {
+        let request = collection::<K>(&operation()).get(NAME, &GetParams::default())?;
+        let found: Value = self.client.request(request).await?;
+        Ok(Option::<Status>::deserialize(&found["status"])?.unwrap_or_default())
+    }
+
+    /// Waits until `holds` is true for the status of the row's operation. Fails if the operation
+    /// finishes first.
+    pub(crate) async fn until<K: Kind>(
+        &self,
+        holds: impl Fn(&Status) -> bool,
+    ) -> anyhow::Result<()> {
+        let mut last = anyhow::Ok(Status::default());
+        wait::within(TIMEOUT, async || {
+            last = self.status::<K>().await;
+            !matches!(&last, Ok(status) if !holds(status) && !has_finished(status))
         })
         .await;
-        ensure!(is_ready, "the Pods of the workload did not become Ready");
-        if workload == Workload::Blocked {
-            self.apply(json!({
-                "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata,
-                "spec": {"maxUnavailable": 1, "selector": {"matchLabels": labels}},
-            }))
-            .await?;
-        }
+        let last = last?;
+        ensure!(
+            holds(&last),
+            "the operation is {:?}: {:?}",
+            last.phase,
+            last.message
+        );
         Ok(())
     }
 
-    async fn apply(&self, object: Value) -> anyhow::Result<()> {
-        self.cluster.apply_yaml(&object.to_string()).await.map(drop)
-    }
-
-    pub(crate) async fn start_controller(&self) -> anyhow::Result<ProcessHandle> {
-        let spec = Spec::new(CONTROLLER).arguments(["--agent-image=agent"]);
-        let controller = spec.start(&self.cluster).await?;
-        sleep(self.settle).await;
-        Ok(controller)
-    }
-
-    /// Creates the NodeOp for the selected nodes, with these further fields.
-    pub(crate) async fn create_node_op(&self, mut spec: Value) -> anyhow::Result<NodeOp> {
-        spec["command"] = json!(["true"]);
-        spec["image"] = json!("bench");
-        spec["nodeSelector"] = json!({"matchLabels": {ROLE_LABEL: "selected"}});
-        let node_op = serde_json::from_value(json!({
-            "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeOp",
-            "metadata": {"name": NAME}, "spec": spec,
-        }))?;
-        let api: Api<NodeOp> = Api::default_namespaced(self.client.clone());
-        Ok(timeout(TIMEOUT, api.create(&PostParams::default(), &node_op)).await??)
-    }
-
-    /// Waits until `holds` is true for the status of the NodeOp, and returns that status.
-    pub(crate) async fn wait_for_status(
-        &self,
-        holds: impl Fn(&NodeOpStatus) -> bool,
-    ) -> anyhow::Result<NodeOpStatus> {
-        let api: Api<NodeOp> = Api::default_namespaced(self.client.clone());
-        let condition = |node_op: Option<&NodeOp>| {
-            let status = node_op.and_then(|node_op| node_op.status.as_ref());
-            status.is_some_and(&holds)
-        };
-        let found = timeout(TIMEOUT, await_condition(api, NAME, condition))
+    /// Creates the row's operation, and waits until it has completed.
+    pub(crate) async fn complete<K: Kind>(&self, spec: Value) -> anyhow::Result<()> {
+        self.create::<K>(spec).await?;
+        self.until::<K>(|status| status.phase == Some(UpgradePhase::Completed))
             .await
-            .with_context(|| format!("the NodeOp did not get there within {TIMEOUT:?}"))??;
-        found
-            .and_then(|node_op| node_op.status)
-            .context("the NodeOp is gone")
     }
 
-    pub(crate) fn requests(&self) -> anyhow::Result<Requests> {
-        let audit = self.cluster.audit_of(&operator::user(CONTROLLER))?;
-        let audit = audit.filter(|request| request.object_ref.resource != "leases");
-        Ok(Requests {
-            all: audit.count(),
-            events: audit.resource("events").count(),
-        })
+    /// Creates objects, each in the namespace that it names.
+    pub(crate) async fn create_all<K: Kind>(
+        &self,
+        objects: impl Iterator<Item = Value>,
+    ) -> anyhow::Result<()> {
+        stream::iter(objects)
+            .map(anyhow::Ok)
+            .try_for_each_concurrent(MAX_REQUESTS, |mut object: Value| async move {
+                object["apiVersion"] = json!(K::api_version(&()));
+                object["kind"] = json!(K::kind(&()));
+                let body = serde_json::to_vec(&object)?;
+                let request = collection::<K>(&object).create(&PostParams::default(), body)?;
+                self.client.request_text(request).await?;
+                anyhow::Ok(())
+            })
+            .await
+            .with_context(|| format!("failed to create a {}", K::kind(&())))
     }
-}
 
-impl Drop for Fixture {
-    fn drop(&mut self) {
-        self.reboots.abort();
+    /// Lists objects in all namespaces.
+    pub(crate) async fn list<K: Kind>(&self, selection: &ListParams) -> anyhow::Result<Vec<Value>> {
+        let request = collection::<K>(&Value::Null).list(selection)?;
+        let mut list: Value = self.client.request(request).await?;
+        let items = list["items"]
+            .as_array_mut()
+            .context("a list has no items")?;
+        Ok(std::mem::take(items))
     }
-}
 
-/// Returns the name of the workload's Pod on a selected node.
-pub(crate) fn workload_pod(node: &str) -> String {
-    format!("app-{node}")
-}
-
-fn node_name(index: usize) -> String {
-    format!("node-{index}")
-}
-
-fn node(index: usize, selected: usize) -> Node {
-    let mut node = simulated_node(&node_name(index));
-    let role = if index < selected {
-        "selected"
-    } else {
-        "spare"
-    };
-    node.labels_mut()
-        .insert(ROLE_LABEL.to_owned(), role.to_owned());
-    let status = node.status.get_or_insert_default();
-    FIRST_BOOT.clone_into(&mut status.node_info.get_or_insert_default().boot_id);
-    node
-}
-
-/// Gives a node a new boot ID as soon as a reboot Pod runs on it.
-async fn simulate_reboots(client: Client) {
-    let pods: Api<Pod> = Api::default_namespaced(client.clone());
-    let nodes: Api<Node> = Api::all(client);
-    let config = watcher::Config::default()
-        .labels(LABEL_REBOOT)
-        .fields("status.phase=Running");
-    let mut running = watcher(pods, config)
-        .default_backoff()
-        .applied_objects()
-        .boxed();
-    let rebooted = Patch::Strategic(json!({"status": {"nodeInfo": {"bootID": SECOND_BOOT}}}));
-    // An interrupted watch resumes by itself.
-    while let Some(pod) = running.next().await {
-        if let Some(node) = pod.ok().and_then(|pod| pod.spec?.node_name)
-            && let Err(error) = nodes
-                .patch_status(&node, &PatchParams::default(), &rebooted)
+    /// Waits until no object matches.
+    pub(crate) async fn until_none<K: Kind>(&self, selection: &ListParams) -> anyhow::Result<()> {
+        let first = selection.clone().limit(1);
+        let is_empty = async || {
+            self.list::<K>(&first)
                 .await
-        {
-            eprintln!("failed to simulate the reboot of {node}: {error}");
-        }
+                .is_ok_and(|found| found.is_empty())
+        };
+        let kind = K::kind(&());
+        ensure!(
+            wait::within(TIMEOUT, is_empty).await,
+            "a {kind} still matches {selection:?}"
+        );
+        Ok(())
     }
+
+    /// Changes the object with this metadata.
+    pub(crate) async fn patch<K: Kind>(
+        &self,
+        object: &Value,
+        patch: Value,
+    ) -> anyhow::Result<Value> {
+        let name = object["metadata"]["name"].as_str().context("no name")?;
+        let (parameters, requests) = (PatchParams::default(), collection::<K>(object));
+        let request = if patch.get("status").is_some() {
+            requests.patch_subresource("status", name, &parameters, &Patch::Merge(patch))?
+        } else {
+            requests.patch(name, &parameters, &Patch::Merge(patch))?
+        };
+        Ok(self.client.request(request).await?)
+    }
+
+    /// Returns how many bytes etcd has been asked to store so far.
+    pub(crate) async fn stored_bytes(&self) -> anyhow::Result<f64> {
+        let metrics = http_get(self.cluster.etcd_address(), "/metrics").await?;
+        let bytes = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("etcd_debugging_mvcc_total_put_size_in_bytes "));
+        Ok(bytes.context("etcd does not count its writes")?.parse()?)
+    }
+
+    /// Deletes the objects of the namespace `default`, although no controller runs.
+    async fn delete_all<K: Kind>(&self) -> anyhow::Result<()> {
+        let (parameters, all) = (DeleteParams::background(), ListParams::default());
+        let request = collection::<K>(&operation()).delete_collection(&parameters, &all)?;
+        self.client.request_text(request).await?;
+        let remaining = all.fields("metadata.namespace=default");
+        for object in self.list::<K>(&remaining).await? {
+            // The object may be gone by now. Otherwise, the wait below reports it.
+            let patch = json!({"metadata": {"finalizers": null}});
+            drop(self.patch::<K>(&object, patch).await);
+        }
+        self.until_none::<K>(&remaining).await
+    }
+
+    async fn typical_bytes<K: Kind>(&self) -> anyhow::Result<usize> {
+        let some = self.list::<K>(&ListParams::default().limit(10)).await?;
+        Ok(json!(some).to_string().len() / some.len().max(1))
+    }
+}
+
+/// Returns the metadata of the row's operation.
+pub(crate) fn operation() -> Value {
+    json!({"metadata": {"namespace": "default", "name": NAME}})
+}
+
+/// Returns a builder of requests for the namespace of an object.
+fn collection<K: Kind>(object: &Value) -> Request {
+    Request::new(K::url_path(&(), object["metadata"]["namespace"].as_str()))
+}
+
+/// Returns the response of a process of the cluster, with its headers. Fails unless it is 200 OK.
+pub(crate) async fn http_get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
+    let mut response = String::new();
+    let exchange = async {
+        let mut stream = TcpStream::connect(address).await?;
+        let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
+        stream.write_all(request.as_bytes()).await?;
+        stream.read_to_string(&mut response).await
+    };
+    timeout(wait::TIMEOUT, exchange).await??;
+    let code = response.split(' ').nth(1);
+    ensure!(code == Some("200"), "failed to read {path}: {code:?}");
+    Ok(response)
 }

@@ -1,55 +1,54 @@
-//! `cargo xtask bench`: builds the controller in release mode, and measures it.
+//! `cargo xtask bench`: builds the programs in release mode, and measures them.
 
-use std::{os::unix::process::CommandExt, process::Command, process::ExitCode};
+#[path = "../../e2e/bench/arguments.rs"]
+mod arguments;
+
+use std::{fs, os::unix::process::CommandExt, process::Command, process::ExitCode};
 
 use anyhow::anyhow;
+use clap::ValueEnum;
 
 use crate::{image, workspace::Workspace};
 
 /// The packages to build and their binaries. One build compiles shared dependencies once.
-const BINARIES: [(&str, &str); 2] = [("e2e", "bench"), ("nodeop-controller", "nodeop-controller")];
-/// The scenario that runs on a real node, and the further binaries that it needs.
-const BUILDS: &str = "builds";
-const BINARIES_OF_BUILDS: [(&str, &str); 4] = [
+const BINARIES: [(&str, &str); 6] = [
+    ("e2e", "bench"),
+    ("nodeop-controller", "nodeop-controller"),
+    ("upgrade-controller", "upgrade-controller"),
+    ("artifact-controller", "artifact-controller"),
+    ("node-labeller", "node-labeller"),
+    ("kubectl-kairos", "kubectl-kairos"),
+];
+/// The further binaries that the rows with a real node need.
+const BINARIES_OF_REAL_NODES: [(&str, &str); 4] = [
+    ("node-agent", "node-agent"),
     ("e2e", "e2e-server"),
     ("e2e", "stand-in-auroraboot"),
-    ("artifact-controller", "artifact-controller"),
     ("artifact-controller", "artifact-worker"),
 ];
 
-/// Measure the nodeop-controller on simulated nodes, or builds on a real one.
+/// Measure what each feature costs, on a real control plane with simulated nodes.
 ///
-/// The control plane is real. Times are compared with the same steps by bare requests in the same
-/// run, so run it on an otherwise idle machine. Request counts include Events.
+/// The table shows what the controllers and the plugin read, their requests, CPU time and peak
+/// memory, what etcd stores, and the growth from the first size to the last. Run it on an otherwise
+/// idle machine. To measure other binaries, name their directory in `KAIROS_E2E_BIN_DIR`. The
+/// command needs GNU time.
 #[derive(Debug, clap::Args)]
+#[group(skip)]
 pub(crate) struct Arguments {
-    /// The scenarios to run. Default: all except builds.
-    ///
-    /// command: a plain command on all nodes. rolling: 8 of 200 nodes drained and rebooted one by
-    /// one. blocked-drain: 20 drains that a PodDisruptionBudget blocks. min-ready: one node that
-    /// waits out its minimum time in the Ready state. workloads: one rebooted node that waits for
-    /// ten workloads. replacements: one drained node whose ten Pods do not start on a rebooted one.
-    /// builds: the time and disk space of three OSArtifacts and the time of each step, as the
-    /// median of five runs. It needs root.
-    #[arg(value_parser = [
-        "command", "rolling", "blocked-drain", "min-ready", "workloads", "replacements", BUILDS,
-    ])]
-    scenarios: Vec<String>,
-    /// Number of nodes in the scenario `command`.
-    #[arg(long, default_value_t = 500)]
-    nodes: u32,
-    /// Maximum number of its nodes in progress at once; 0 means all.
-    #[arg(long, default_value_t = 0)]
-    concurrency: u32,
-    /// A directory with auroraboot, which the scenario `builds` then uses instead of the stand-in.
+    #[command(flatten)]
+    bench: arguments::Arguments,
+    /// A directory with auroraboot, which the row `builds` then uses instead of the stand-in.
     #[arg(long, value_name = "DIRECTORY")]
     kairos_tools: Option<String>,
 }
 
 pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let bench = &arguments.bench;
+    let needs_real_node = bench.rows.iter().any(|row| row.needs_real_node());
     let mut needed = BINARIES.to_vec();
-    if arguments.scenarios.iter().any(|name| name == BUILDS) {
-        needed.extend(BINARIES_OF_BUILDS);
+    if needs_real_node {
+        needed.extend(BINARIES_OF_REAL_NODES);
     }
     let selection = needed
         .iter()
@@ -61,11 +60,21 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         env!("CARGO_PKG_VERSION"),
         selection,
     )?;
+    if needs_real_node {
+        // The harness takes the agent from there, because the one of a debug build is not static.
+        fs::create_dir_all(binaries.join("static"))?;
+        fs::copy(
+            binaries.join("node-agent"),
+            binaries.join("static/node-agent"),
+        )?;
+    }
+    // Without `KAIROS_E2E_BIN_DIR`, the benchmark measures the binaries beside it.
     let error = Command::new(binaries.join("bench"))
-        .args(&arguments.scenarios)
-        .arg(format!("--nodes={}", arguments.nodes))
-        .arg(format!("--concurrency={}", arguments.concurrency))
-        .env("KAIROS_E2E_BIN_DIR", &binaries)
+        .args(bench.rows.iter().filter_map(name))
+        .args(bench.sizes.iter().map(|size| format!("--sizes={size}")))
+        .args(name(&bench.shape).map(|shape| format!("--shape={shape}")))
+        .args(bench.window.map(|seconds| format!("--window={seconds}")))
+        .args(bench.requests.then_some("--requests"))
         .envs(
             arguments
                 .kairos_tools
@@ -75,4 +84,8 @@ pub(crate) fn run(workspace: &Workspace, arguments: &Arguments) -> anyhow::Resul
         // Replaces this process, so that Ctrl-C and the exit code belong to the measurement.
         .exec();
     Err(anyhow!(error).context("failed to start the measurement"))
+}
+
+fn name(value: &impl ValueEnum) -> Option<String> {
+    Some(value.to_possible_value()?.get_name().to_owned())
 }
