@@ -39,9 +39,11 @@ pub fn busybox(busybox: &Path) -> anyhow::Result<Image> {
     Ok(image)
 }
 
-/// Returns the pause image, whose container only holds a Pod's namespaces.
+/// Returns the pause image, whose container only holds a Pod's namespaces. Like the real one, it
+/// ends at SIGTERM. Otherwise, systemd would wait 90 seconds at each shutdown.
 pub fn pause(busybox: &Path) -> anyhow::Result<Image> {
-    let entrypoint = ["/bin/busybox", "sleep", "infinity"]
+    let script = "trap exit TERM; /bin/busybox sleep infinity & wait";
+    let entrypoint = ["/bin/busybox", "sh", "-c", script]
         .map(str::to_owned)
         .to_vec();
     base(
