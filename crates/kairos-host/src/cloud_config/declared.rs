@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
-use super::{Mistake, has_yip_header, parse};
+use super::{has_yip_header, parse};
 
 /// The stages that run at each boot, in their order. Each also has `.before` and `.after`. A timer
 /// runs `reconcile` five minutes after the boot, and then every hour.
@@ -74,13 +74,11 @@ pub fn boot_order(stage: &str) -> Option<(usize, usize)> {
 }
 
 /// Returns the steps that a boot runs from the file at `path` with this text, in their order. Only
-/// `after` can change the order within a stage.
-///
-/// # Errors
-///
-/// Returns the first mistake of [`parse`].
-pub fn steps(path: &str, text: &str) -> Result<Vec<Step>, Mistake> {
-    let config = parse(text)?;
+/// `after` can change the order within a stage. A file that cannot be parsed has none.
+pub fn steps(path: &str, text: &str) -> Vec<Step> {
+    let Ok(config) = parse(text) else {
+        return Vec::new();
+    };
     let mut stages: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
     let implicit = cloud_init_steps(&config);
     let mut root = scalar(&config["name"]);
@@ -126,7 +124,7 @@ pub fn steps(path: &str, text: &str) -> Result<Vec<Step>, Mistake> {
             });
         }
     }
-    Ok(all)
+    all
 }
 
 /// Returns the steps into which yip turns the keys of cloud-init, each with its stage. They come
@@ -289,7 +287,7 @@ stages:
 
     #[test]
     fn cloud_init_keys_need_header() {
-        let plain = steps("/oem/a", CONFIG).unwrap();
+        let plain = steps("/oem/a", CONFIG);
         assert_eq!(
             log_names(&plain),
             ["initramfs.before site.early", "boot site.0"]
@@ -297,7 +295,7 @@ stages:
         assert!(plain[1].is_conditional && !plain[1].only_writes_files);
         assert_eq!(plain[1].time_settings["PollIntervalMinSec"], "32");
 
-        let all = steps("/oem/a", &format!("#cloud-config\n{CONFIG}")).unwrap();
+        let all = steps("/oem/a", &format!("#cloud-config\n{CONFIG}"));
         let expected = [
             "initramfs.before /oem/a.early",
             "initramfs /oem/a.0",
@@ -307,7 +305,7 @@ stages:
         ];
         assert_eq!(log_names(&all), expected);
         assert!(!all[2].only_writes_files && !all[2].is_conditional);
-        let files = steps("", "#cloud-config\nwrite_files: [{path: /a}]").unwrap();
+        let files = steps("", "#cloud-config\nwrite_files: [{path: /a}]");
         assert!(files.iter().all(|step| step.only_writes_files));
         assert_eq!(all[2].files[0].path, "/a");
         let keys: Vec<_> = all
@@ -353,7 +351,7 @@ stages:
                 Some("x"),
             ),
         ] {
-            let steps = steps("", &format!("stages: {{fs: [{{{step}}}]}}")).unwrap();
+            let steps = steps("", &format!("stages: {{fs: [{{{step}}}]}}"));
             let file = &steps[0].files[0];
             let found = (&*file.path, file.content.as_deref());
             assert_eq!(found, (path, content.map(str::as_bytes)), "{step}");

@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 
 use anyhow::Context as _;
 use api_types::text;
+use kairos_host::cloud_config::{self, Step};
 use kairos_host::root::HostRoot;
 use walkdir::WalkDir;
 
@@ -43,6 +44,16 @@ pub(crate) fn read_cloud_config(host: &HostRoot, path: &str) -> anyhow::Result<O
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(|| format!("failed to read {path}")),
     }
+}
+
+/// Returns each of [`cloud_configs`] with its steps.
+pub(crate) fn all_steps(host: &HostRoot) -> anyhow::Result<Vec<(String, Vec<Step>)>> {
+    let with_steps = |path: String| {
+        let text = read_cloud_config(host, &path)?.unwrap_or_default();
+        let steps = cloud_config::steps(&path, &text);
+        Ok((path, steps))
+    };
+    cloud_configs(host)?.into_iter().map(with_steps).collect()
 }
 
 /// Returns the path of each user's `authorized_keys`.

@@ -22,8 +22,7 @@ pub(crate) struct Changed {
 impl Changed {
     /// Returns the steps that each boot runs. A file that cannot be parsed has none.
     pub(crate) fn steps(&self) -> Vec<Step> {
-        let text = self.text.as_deref().unwrap_or_default();
-        cloud_config::steps(&self.path, text).unwrap_or_default()
+        cloud_config::steps(&self.path, self.text.as_deref().unwrap_or_default())
     }
 }
 

@@ -9,7 +9,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use kairos_host::cloud_config;
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use walkdir::WalkDir;
@@ -25,17 +24,12 @@ const ABSENT: &str = "absent";
 
 /// Saves these files, or that they are missing. A file that fails does not stop the others.
 pub(crate) fn save_declared(host: &HostRoot, commands: &Commands) -> anyhow::Result<()> {
-    let mut paths: Vec<String> = declared::authorized_keys(host)?.into_values().collect();
-    for config in declared::cloud_configs(host)? {
-        let text = declared::read_cloud_config(host, &config)?.unwrap_or_default();
-        let steps = cloud_config::steps(&config, &text).unwrap_or_default();
-        paths.extend(
-            steps
-                .into_iter()
-                .flat_map(|step| step.files)
-                .map(|file| file.path),
-        );
-    }
+    let paths = declared::all_steps(host)?
+        .into_iter()
+        .flat_map(|(_, steps)| steps)
+        .flat_map(|step| step.files)
+        .map(|file| file.path)
+        .chain(declared::authorized_keys(host)?.into_values());
     let save = |path: &Path| {
         let [present, absent] =
             [PRESENT, ABSENT].map(|tree| host.join(SAVED).join(tree).join(path));
@@ -54,7 +48,7 @@ pub(crate) fn save_declared(host: &HostRoot, commands: &Commands) -> anyhow::Res
         }
     };
     let mut result = Ok(());
-    for path in paths.iter().filter_map(|path| persistent_path(host, path)) {
+    for path in paths.filter_map(|path| persistent_path(host, &path)) {
         result =
             result.and(save(&path).with_context(|| format!("failed to save {}", path.display())));
     }

@@ -18,13 +18,11 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as 
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use kairos_host::cloud_config::{self, SshKey};
+use kairos_host::cloud_config::{self, SshKey, Step};
 use kairos_host::root::HostRoot;
 
 use super::short_hash;
-use crate::host::declared::{
-    ORIGINALS, authorized_keys, cloud_configs, is_persistent, read_cloud_config,
-};
+use crate::host::declared::{ORIGINALS, all_steps, authorized_keys, is_persistent};
 use crate::host::files::{remove_file, unless_missing};
 
 /// The files to which yip writes time settings, in its present and in earlier versions.
@@ -51,10 +49,9 @@ struct Declaration {
 
 type Declared = BTreeMap<Item, Vec<Declaration>>;
 
-/// Returns what a cloud config declares, which is nothing if Kairos cannot parse it.
-fn declared(text: Option<&str>) -> Declared {
+fn declared(steps: impl IntoIterator<Item = Step>) -> Declared {
     let mut items = Declared::new();
-    for step in cloud_config::steps("", text.unwrap_or_default()).unwrap_or_default() {
+    for step in steps {
         // That stage runs in the initramfs, whose paths are not those of the node.
         if step.stage.starts_with("rootfs") {
             continue;
@@ -126,16 +123,17 @@ impl<'a> Edit<'a> {
         old: Option<&str>,
         new: Option<&str>,
     ) -> anyhow::Result<Self> {
-        let mut others = BTreeSet::new();
-        for other in cloud_configs(host)? {
-            if other != path {
-                others.extend(declared(read_cloud_config(host, &other)?.as_deref()).into_keys());
-            }
-        }
+        let [old, new] =
+            [old, new].map(|text| declared(cloud_config::steps(path, text.unwrap_or_default())));
+        let others = all_steps(host)?
+            .into_iter()
+            .filter(|(other, _)| other != path)
+            .flat_map(|(_, steps)| declared(steps).into_keys())
+            .collect();
         Ok(Self {
             host,
-            old: declared(old),
-            new: declared(new),
+            old,
+            new,
             others,
             key_files: authorized_keys(host)?,
         })

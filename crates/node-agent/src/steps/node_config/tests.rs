@@ -123,7 +123,7 @@ impl Node {
             }
         };
         for path in cloud_configs(&HostRoot::open(self.0.path()).unwrap()).unwrap() {
-            let steps = cloud_config::steps(&path, &self.read(&path).unwrap()).unwrap();
+            let steps = cloud_config::steps(&path, &self.read(&path).unwrap());
             for step in steps.into_iter().filter(|step| !step.is_conditional) {
                 for file in step.files {
                     self.write(&file.path, file.content.unwrap_or(b"rendered".into()));
