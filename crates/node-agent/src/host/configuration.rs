@@ -129,6 +129,18 @@ pub(crate) fn save_rescue_copy(host: &HostRoot, commands: &Commands) -> anyhow::
     remove_file(&copy.with_added_extension("sh"))
 }
 
+/// Copies what differs in its content, with all attributes. `arguments` are further ones for rsync.
+fn copy(
+    commands: &Commands,
+    mut arguments: Vec<OsString>,
+    from: &Path,
+    to: &Path,
+) -> anyhow::Result<()> {
+    arguments.extend(["--archive", "--acls", "--xattrs", "--checksum"].map(OsString::from));
+    arguments.extend([from.into(), to.into()]);
+    rsync(commands, &arguments)
+}
+
 fn rsync(commands: &Commands, arguments: &[OsString]) -> anyhow::Result<()> {
     let arguments: Vec<&dyn AsRef<OsStr>> = arguments.iter().map(|word| word as _).collect();
     commands.run("rsync", &arguments)
@@ -158,12 +170,8 @@ fn mirror(
         // With the slash, rsync copies what is in the directory.
         let [source, target] = [from, to].map(|root| root.join(format!("{directory}/")));
         fs::create_dir_all(&target)?;
-        let mut arguments: Vec<OsString> =
-            ["--archive", "--acls", "--xattrs", "--checksum", "--delete"]
-                .map(OsString::from)
-                .into_iter()
-                .chain(excludes().map(OsString::from))
-                .collect();
+        let mut arguments = vec!["--delete".into()];
+        arguments.extend(excludes().map(OsString::from));
         if EXTENSIONS.contains(&directory) {
             arguments.push("--exclude=/*.raw".into());
         }
@@ -171,8 +179,7 @@ fn mirror(
             fs::create_dir_all(&backup)?;
             arguments.extend(["--backup".into(), "--backup-dir".into(), backup.into()]);
         }
-        arguments.extend([source.into(), target.into()]);
-        rsync(commands, &arguments)
+        copy(commands, arguments, &source, &target)
     };
     let mut result = Ok(());
     for directory in directories(from) {

@@ -92,10 +92,10 @@ pub(super) fn restore(host: &HostRoot, commands: &Commands) -> anyhow::Result<()
     let mut result = Ok(());
     for tree in [ABSENT, PRESENT] {
         let directory = host.join(SAVED).join(tree);
-        for entry in WalkDir::new(&directory)
-            .into_iter()
-            .filter(|_| directory.exists())
-        {
+        if !directory.exists() {
+            continue;
+        }
+        for entry in WalkDir::new(directory) {
             result = result.and(match entry {
                 Ok(entry) if entry.file_type().is_dir() => Ok(()),
                 Ok(entry) => restore(tree, entry.path()),
@@ -108,17 +108,7 @@ pub(super) fn restore(host: &HostRoot, commands: &Commands) -> anyhow::Result<()
 
 fn copy(commands: &Commands, from: &Path, to: &Path) -> anyhow::Result<()> {
     create_parent(to)?;
-    commands.run(
-        "rsync",
-        &[
-            &"--archive",
-            &"--acls",
-            &"--xattrs",
-            &"--checksum",
-            &from,
-            &to,
-        ],
-    )
+    super::copy(commands, Vec::new(), from, to)
 }
 
 fn create_parent(file: &Path) -> io::Result<()> {
