@@ -50,7 +50,7 @@ has_commands && /^ *- / && system(after("- ")) {
 }'
 
 case $* in
-"run-stage --cloud-init-paths /dev/stdin no-such-stage") awk "$parse" ;;
+"run-stage "*"--cloud-init-paths /dev/stdin no-such-stage") awk "$parse" ;;
 "run-stage initramfs" | "run-stage boot" | "run-stage network")
     # The commands change the machine on which they run.
     grep -q /usr/local/lib/node/init.sh /proc/1/cmdline

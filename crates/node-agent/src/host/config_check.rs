@@ -8,7 +8,8 @@
 //! - For the keys, it gets one line for each key, with a value that fits no type. A line without
 //!   an error has an unknown key.
 //!
-//! The agent's output quotes the file, so only line numbers leave this module.
+//! The agent's output quotes the file, so only line numbers leave this module. `--strict` keeps
+//! those quotes out of the journal, and out of the agent's own log, which every user can read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -153,6 +154,7 @@ impl Agent {
             "kairos-agent",
             &[
                 &"run-stage",
+                &"--strict",
                 &"--cloud-init-paths",
                 &"/dev/stdin",
                 &"no-such-stage",

@@ -5,7 +5,7 @@ use super::*;
 
 const AGENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/kairos-agent.sh");
 
-/// Runs the check with this script as the agent, and requires that it logs nothing.
+/// Runs the check with this script as the agent, and requires that neither logs anything.
 fn check_with(agent: &str, text: &str, scope: Scope) -> Result<Checked, String> {
     let directory = tempfile::tempdir().unwrap();
     symlink(agent, directory.path().join("kairos-agent")).unwrap();
@@ -14,6 +14,7 @@ fn check_with(agent: &str, text: &str, scope: Scope) -> Result<Checked, String> 
     let commands = Commands::new(path, fs::File::create(&log).unwrap());
     let result = check(&commands, text, scope).map_err(|mistake| mistake.to_string());
     assert_eq!(fs::read_to_string(log).unwrap(), "");
+    assert!(!directory.path().join("kairos-agent.log").exists());
     result
 }
 
