@@ -29,9 +29,10 @@ pub(crate) const SKIPPED: &str = "The types and keys of the cloud config were no
 
 /// Which unknown keys are mistakes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
-    /// Those below a key that yip knows. Other programs read keys such as `k3s` and `install`.
-    Steps,
+pub(crate) enum Scope<'a> {
+    /// Those below a key that yip knows, because other programs read keys such as `k3s`. A key that
+    /// had its value in the text `before` does not keep the edit from having an effect.
+    Steps { before: &'a str },
     /// All of them.
     WholeFile,
 }
@@ -46,7 +47,7 @@ pub(crate) enum Checked {
 
 /// Returns the first mistake of a file with this text. `commands` are those of the node, and
 /// their timeout applies to each of at most six calls.
-pub(crate) fn check(commands: &Commands, text: &str, scope: Scope) -> Result<Checked, Mistake> {
+pub(crate) fn check(commands: &Commands, text: &str, scope: Scope<'_>) -> Result<Checked, Mistake> {
     let config = cloud_config::parse(text)?;
     let Some(agent) = Agent::test(commands) else {
         return Ok(Checked::Skipped);
@@ -65,6 +66,12 @@ pub(crate) fn check(commands: &Commands, text: &str, scope: Scope) -> Result<Che
         return Err(Mistake { line, kind });
     }
 
+    let config = match scope {
+        Scope::Steps { before } => {
+            edited(&config, &[&cloud_config::parse(before).unwrap_or_default()])
+        }
+        Scope::WholeFile => config,
+    };
     let cloud_init = has_header.then(|| Questions::about_cloud_init(&config));
     for questions in cloud_init
         .into_iter()
@@ -83,6 +90,29 @@ pub(crate) fn check(commands: &Commands, text: &str, scope: Scope) -> Result<Che
         }
     }
     Ok(Checked::Passed)
+}
+
+/// Returns `new` without the entries that one of `old` has too. An edit may move the items of a
+/// list, so each is compared with all old ones. The items keep their indexes.
+fn edited(new: &Value, old: &[&Value]) -> Value {
+    match new {
+        Value::Array(items) => {
+            let old: Vec<_> = old
+                .iter()
+                .filter_map(|old| old.as_array())
+                .flatten()
+                .collect();
+            items.iter().map(|item| edited(item, &old)).collect()
+        }
+        Value::Object(entries) => entries
+            .iter()
+            .filter_map(|(key, value)| {
+                let old: Vec<_> = old.iter().filter_map(|old| old.get(key)).collect();
+                (!old.contains(&value)).then(|| (key, edited(value, &old)))
+            })
+            .collect(),
+        _ => new.clone(),
+    }
 }
 
 /// Returns the path of the first `permissions` in `write_files` that is not an octal number.

@@ -355,6 +355,24 @@ fn error_of_parallel_step_goes_by_name() {
     }
 }
 
+/// The file of the installation may have had a misspelled key for years.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn only_new_unknown_key_undoes_edit() {
+    let config = |steps: &str| with_header(&format!("stages:\n boot:\n{steps}"));
+    for (steps, is_confirmed) in [
+        (" - name: new\n - {comands: [a], name: renamed}", true),
+        (" - {comands: [a], name: old}\n - comands: [b]", false),
+        (" - {comands: [a, b], name: old}", false),
+    ] {
+        let machine = kairos();
+        machine.write(FILE, &config(" - {comands: [a], name: old}"));
+        change(&machine, &config(steps));
+        let (_, result) = roll_out(&machine);
+        assert_eq!(result.is_ok(), is_confirmed, "{steps}: {result:?}");
+    }
+}
+
 #[test]
 #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
 fn removed_file_needs_two_boots_and_other_changes_one() {

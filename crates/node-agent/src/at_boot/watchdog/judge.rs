@@ -61,17 +61,20 @@ impl Judge<'_> {
     /// nothing, and the command may have had no preflight.
     pub(super) fn find_mistake(&self) -> Option<String> {
         self.changed().iter().find_map(|config| {
+            let before = &config.before;
             let mistake = match config.text.as_deref() {
                 None => "cannot be read as text".to_owned(),
                 Some("") => return None,
-                Some(text) => match config_check::check(self.commands, text, Scope::Steps) {
-                    Ok(Checked::Passed) => return None,
-                    Ok(Checked::Skipped) => {
-                        self.environment.machine.print(config_check::SKIPPED);
-                        return None;
+                Some(text) => {
+                    match config_check::check(self.commands, text, Scope::Steps { before }) {
+                        Ok(Checked::Passed) => return None,
+                        Ok(Checked::Skipped) => {
+                            self.environment.machine.print(config_check::SKIPPED);
+                            return None;
+                        }
+                        Err(mistake) => mistake.to_string(),
                     }
-                    Err(mistake) => mistake.to_string(),
-                },
+                }
             };
             Some(format!("{} {mistake}.", config.path))
         })

@@ -4,9 +4,10 @@ use std::os::unix::fs::symlink;
 use super::*;
 
 const AGENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/kairos-agent.sh");
+const NEW_STEPS: Scope<'_> = Scope::Steps { before: "" };
 
 /// Runs the check with this script as the agent, and requires that neither logs anything.
-fn check_with(agent: &str, text: &str, scope: Scope) -> Result<Checked, String> {
+fn check_with(agent: &str, text: &str, scope: Scope<'_>) -> Result<Checked, String> {
     let directory = tempfile::tempdir().unwrap();
     symlink(agent, directory.path().join("kairos-agent")).unwrap();
     let log = directory.path().join("log");
@@ -39,7 +40,7 @@ fn mistake_has_its_line() {
         ("stages:\n fs:\n - only os: a", key, 4),
     ] {
         let text = format!("{HEADER}\n{text}\n");
-        let message = check_with(AGENT, &text, Scope::Steps).unwrap_err();
+        let message = check_with(AGENT, &text, NEW_STEPS).unwrap_err();
         assert!(
             message.ends_with(&format!("{expected} in line {line}")),
             "{text}{message}"
@@ -51,7 +52,7 @@ fn mistake_has_its_line() {
 fn keys_of_other_programs_count_only_for_whole_file() {
     let text = "#cloud-config\nhostname: a\nunknown: [{a: b}]\nx-a: 1\nx-b: 2\nruncmd: [date]\n\
         stages:\n boot:\n - sysctl: {vm.swappiness: 1}\n   users: {a: {groups: [b]}}\n";
-    assert_eq!(check_with(AGENT, text, Scope::Steps), Ok(Checked::Passed));
+    assert_eq!(check_with(AGENT, text, NEW_STEPS), Ok(Checked::Passed));
     let message = check_with(AGENT, text, Scope::WholeFile).unwrap_err();
     assert!(message.ends_with("line 3"), "{message}");
 }

@@ -17,6 +17,8 @@ pub(crate) struct Changed {
     pub(crate) path: String,
     /// Empty if the file is gone. `None` if it cannot be read as text.
     pub(crate) text: Option<String>,
+    /// The saved text. Empty if there is none.
+    pub(crate) before: String,
 }
 
 impl Changed {
@@ -42,6 +44,7 @@ pub(crate) fn changed(host: &HostRoot) -> anyhow::Result<Vec<Changed>> {
         let [new, old] = [new, old].map(|file| fs::read(file).map_err(|error| error.kind()));
         (!is_same_link && new != old).then(|| Changed {
             path,
+            before: text::decode(&old.unwrap_or_default()).unwrap_or_default(),
             text: match new {
                 Ok(bytes) => text::decode(&bytes).ok(),
                 Err(kind) => (kind == io::ErrorKind::NotFound).then(String::new),
