@@ -26,6 +26,10 @@ pub struct Step {
     pub log_name: String,
     /// Whether the step has `if`, `node` or another condition.
     pub is_conditional: bool,
+    /// Whether the step has `after`. The steps of later files do not wait for such a step.
+    pub has_dependencies: bool,
+    /// Its shell commands.
+    pub commands: Vec<String>,
     /// Whether the step does nothing but write `files` and create directories. Anything else, such
     /// as a command, may change any file.
     pub only_writes_files: bool,
@@ -115,6 +119,8 @@ pub fn steps(path: &str, text: &str) -> Vec<Step> {
                 name,
                 log_name,
                 is_conditional: entries(step).any(|(key, _)| is_condition(key)),
+                has_dependencies: !items(&step["after"]).is_empty(),
+                commands: items(&step["commands"]).iter().map(scalar).collect(),
                 only_writes_files: entries(step).all(|(key, value)| is_file_or_inert(key, value)),
                 files: files(step, has_binary),
                 time_settings: entries(&step["timesyncd"])

@@ -373,6 +373,32 @@ fn only_new_unknown_key_undoes_edit() {
     }
 }
 
+/// The error of an unnamed step tells neither its file nor its step, but it quotes a command.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn error_of_parallel_unnamed_step_goes_by_command() {
+    let config = |step: &str| with_header(&format!("stages: {{rootfs: [{{{step}}}]}}"));
+    let (gap, no_gap) = ("name: nothing", "stages: {rootfs: [{name: a}]}");
+    for (between, order, cause, is_confirmed) in [
+        (gap, [OTHER, FILE], "failed to run theirs: exit 1", true),
+        (gap, [OTHER, FILE], "open /a: read-only file system", true),
+        (gap, [FILE, OTHER], "failed to run ours: exit 1", false),
+        (gap, [OTHER, FILE], "failed to run ours: exit 1", false),
+        (no_gap, [OTHER, FILE], "open /a: read-only", false),
+    ] {
+        let machine = kairos();
+        machine.write(OTHER, &config("commands: [theirs]"));
+        machine.write("oem/90_gap.yaml", between);
+        change(&machine, &config("commands: [ours]"));
+        let [first, second] =
+            order.map(|file| format!("INF Processing stage step '/{file}.0'. ( commands: 1 )"));
+        let error = format!("ERR Error on file  on stage : 1 error occurred:\n\t* {cause}");
+        let log = format!("INF Running stage: rootfs\n\n{first}\n{second}\n{error}\n");
+        let (_, result) = roll_out_with(&machine, || machine.write(EARLY_LOG, &log));
+        assert_eq!(result.is_ok(), is_confirmed, "{log}");
+    }
+}
+
 #[test]
 #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
 fn removed_file_needs_two_boots_and_other_changes_one() {

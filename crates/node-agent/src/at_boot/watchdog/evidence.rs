@@ -5,10 +5,12 @@
 //! INF Running stage: boot
 //! INF Processing stage step '/oem/91_ntp.yaml.Set the time'. ( commands: 1, files: 0, ... )
 //! ERR Error on file  on stage Set the time: 1 error occurred:
+//!     * failed to run chronyc makestep: exit status 1
 //! ```
 //!
-//! The error has the name of the step, but no file if that has a header. Steps of several files may
-//! run at once, so an error belongs to the last step that has started and may have that name.
+//! The error has the name of the step, but no file if that has a header. So it belongs to the last
+//! step that has started and may have that name. But steps of several files may run at once, and
+//! most have no name. If two such steps have the same name, only a quoted command tells them apart.
 //!
 //! A log that is missing or has other wording is no evidence. No finding quotes the log or the
 //! content of a file, which may contain passwords.
@@ -57,6 +59,8 @@ pub(super) struct Log<'a> {
     started: Vec<Started<'a>>,
     /// The number of steps that had started, the file, and the rest from the name of the step on.
     errors: Vec<(usize, &'a str, &'a str)>,
+    /// The first line of each error that quotes a command, from that command on.
+    failed_commands: Vec<&'a str>,
 }
 
 impl<'a> Log<'a> {
@@ -66,7 +70,9 @@ impl<'a> Log<'a> {
         let mut stage = "";
         for line in text.lines() {
             let after = |start: &str| Some(line.split_once(start)?.1);
-            if let Some(rest) = after("Error on file ") {
+            if let Some(rest) = line.trim().strip_prefix("* failed to run ") {
+                log.failed_commands.push(rest);
+            } else if let Some(rest) = after("Error on file ") {
                 let error = rest.split_once(" on stage ");
                 let error = error.map(|(file, rest)| (log.started.len(), file, rest));
                 log.errors.extend(error);
@@ -86,17 +92,64 @@ impl<'a> Log<'a> {
         self.started.last().is_some_and(|last| last.is(step))
     }
 
-    /// Returns `true` if this step of the file at `path` has logged an error.
-    pub(super) fn has_failed(&self, path: &str, step: &Step) -> bool {
+    /// Returns `true` if this step of the file at `path` is known to have logged an error.
+    /// `parallel` are its [`parallel_steps`].
+    pub(super) fn has_failed(&self, path: &str, step: &Step, parallel: &[&Step]) -> bool {
         let start = format!("{}: ", step.name);
-        self.errors.iter().any(|(count, file, rest)| {
-            let is_source = |started: &&Started<'_>| started.may_have_name(&step.name);
-            let mut earlier = self.started.iter().take(*count).rev();
-            rest.starts_with(&start)
-                && (file.is_empty() || *file == path)
-                && earlier.find(is_source).is_some_and(|found| found.is(step))
-        })
+        let is_own_command = |quote: &&str| {
+            is_quoted(step, quote) && !parallel.iter().any(|other| is_quoted(other, quote))
+        };
+        self.errors
+            .iter()
+            .filter(|(_, file, rest)| {
+                rest.starts_with(&start) && (file.is_empty() || *file == path)
+            })
+            .any(|(count, file, _)| {
+                let earlier = || self.started.iter().take(*count).rev();
+                let has_started = |step: &Step| earlier().any(|started| started.is(step));
+                let is_suspect = |other: &&Step| other.name == step.name && has_started(other);
+                if file.is_empty() && parallel.iter().any(is_suspect) {
+                    return has_started(step) && self.failed_commands.iter().any(is_own_command);
+                }
+                earlier()
+                    .filter(|started| !parallel.iter().any(|other| started.is(other)))
+                    .find(|started| started.may_have_name(&step.name))
+                    .is_some_and(|started| started.is(step))
+            })
     }
+}
+
+fn is_quoted(step: &Step, quote: &str) -> bool {
+    step.commands
+        .iter()
+        .filter_map(|command| quote.strip_prefix(command.lines().next()?.trim_end()))
+        .any(|rest| rest.is_empty() || rest.starts_with(": "))
+}
+
+/// Returns the steps of unchanged files that yip may run at the same time as this step of the file
+/// at `path`. `configs` are all cloud configs, in their order.
+///
+/// yip runs one directory after the other. Within a directory, a file waits only for the one just
+/// before it, so a file without a step in this stage splits the others into independent chains.
+pub(super) fn parallel_steps<'a>(
+    configs: &'a [(String, Vec<Step>)],
+    changed: &[&str],
+    path: &str,
+    step: &Step,
+) -> Vec<&'a Step> {
+    let is_in_stage = |other: &Step| other.stage == step.stage;
+    let mut parallel = Vec::new();
+    for chain in configs.split(|(_, steps)| !steps.iter().any(is_in_stage)) {
+        let is_ordered = !step.has_dependencies && chain.iter().any(|(file, _)| file == path);
+        let steps = chain
+            .iter()
+            .filter(|(file, _)| file.split('/').nth(1) == path.split('/').nth(1))
+            .filter(|(file, _)| !changed.contains(&file.as_str()))
+            .flat_map(|(_, steps)| steps)
+            .filter(|other| is_in_stage(other) && (!is_ordered || other.has_dependencies));
+        parallel.extend(steps);
+    }
+    parallel
 }
 
 /// A file whose content is known once its step has run.

@@ -13,6 +13,7 @@ use super::evidence::{self, Expected, Log};
 use super::rules::Trial;
 use crate::host::config_check::{self, Checked, Scope};
 use crate::host::configuration::cloud_configs::{self, Changed};
+use crate::host::declared;
 use crate::host::late_stages::{self, LATE_STAGES};
 use crate::host::notes::{Note, Notes};
 
@@ -85,11 +86,15 @@ impl Judge<'_> {
         let texts = self.logs();
         let logs = texts.each_ref().map(|text| Log::parse(text));
         let have_stages_ended = self.progress() == Trial::Ended;
-        self.changed().iter().find_map(|config| {
+        let changed = self.changed();
+        let paths: Vec<&str> = changed.iter().map(|config| &*config.path).collect();
+        let configs = declared::all_steps(self.host).unwrap_or_default();
+        changed.iter().find_map(|config| {
             let (path, steps) = (&config.path, config.steps());
-            let failed = steps
-                .iter()
-                .find(|step| logs.iter().any(|log| log.has_failed(path, step)));
+            let failed = steps.iter().find(|step| {
+                let parallel = evidence::parallel_steps(&configs, &paths, path, step);
+                logs.iter().any(|log| log.has_failed(path, step, &parallel))
+            });
             if let Some(step) = failed {
                 return Some(format!("{} has failed.", evidence::describe(path, step)));
             }
