@@ -8,6 +8,9 @@
 //! The originals belong to the node. If `a` replaces a file, `b` replaces it too, and both drop it,
 //! the node gets the file from before `a`, and never the version of `a`.
 //!
+//! Through a symlink or a bind mount, two paths may lead to one file. Such *aliases* have the same
+//! original, which comes back only when no cloud config declares either of them.
+//!
 //! An item without a record is from a file that was taken over, and is removed. If the image has
 //! such a file, Kairos copies it back at the next boot.
 
@@ -114,6 +117,8 @@ pub(super) struct Edit<'a> {
     others: BTreeSet<Item>,
     /// The `authorized_keys` of each user.
     key_files: BTreeMap<String, String>,
+    /// The device and the inode of each declared file that exists before the edit.
+    inodes: BTreeMap<Item, (u64, u64)>,
 }
 
 impl<'a> Edit<'a> {
@@ -125,12 +130,23 @@ impl<'a> Edit<'a> {
     ) -> anyhow::Result<Self> {
         let [old, new] =
             [old, new].map(|text| declared(cloud_config::steps(path, text.unwrap_or_default())));
-        let others = all_steps(host)?
+        let others: BTreeSet<Item> = all_steps(host)?
             .into_iter()
             .filter(|(other, _)| other != path)
             .flat_map(|(_, steps)| declared(steps).into_keys())
             .collect();
+        let inode = |item: &Item| {
+            let Item::File(path) = item else { return None };
+            let file = host.join(path).metadata().ok()?;
+            Some((item.clone(), (file.dev(), file.ino())))
+        };
         Ok(Self {
+            inodes: old
+                .keys()
+                .chain(new.keys())
+                .chain(&others)
+                .filter_map(inode)
+                .collect(),
             host,
             old,
             new,
@@ -145,17 +161,28 @@ impl<'a> Edit<'a> {
         directory.recursive(true).mode(0o700);
         let added = self.new.keys().filter(|item| !self.old.contains_key(item));
         for item in added {
-            let record = self.record(item);
-            let absent = record.with_extension(ABSENT);
             // If nothing declares the item, a record is left over, and may be out of date.
-            if self.others.contains(item) && (record.exists() || absent.exists()) {
+            if self.others.contains(item) && self.has_record(item) {
                 continue;
             }
+            let record = self.record(item);
+            let absent = record.with_extension(ABSENT);
+            // The file then already has the content of a cloud config.
+            let alias = self
+                .others
+                .iter()
+                .filter(|other| self.is_alias(item, other) && self.has_record(other))
+                .chain(self.old.keys().filter(|old| self.is_alias(item, old)))
+                .next();
             let keep = || {
                 directory.create(self.host.join(ORIGINALS))?;
                 unless_missing(fs::remove_file(&record))?;
                 unless_missing(fs::remove_file(&absent))?;
-                if !self.copy(item, &record)? {
+                let has_original = match alias {
+                    Some(alias) => if_exists(fs::hard_link(self.record(alias), &record))?.is_some(),
+                    None => self.copy(item, &record)?,
+                };
+                if !has_original {
                     fs::write(&absent, "")?;
                 }
                 io::Result::Ok(())
@@ -185,6 +212,14 @@ impl<'a> Edit<'a> {
         let mut changed = Vec::new();
         let mut has_remote_keys = false;
         for (item, declarations) in self.dropped() {
+            if self
+                .new
+                .keys()
+                .chain(&self.others)
+                .any(|kept| self.is_alias(item, kept))
+            {
+                continue;
+            }
             let path = self.path_of(item).unwrap_or_default();
             let failed = || format!("failed to take back what was dropped from {path}");
             match item {
@@ -282,6 +317,16 @@ impl<'a> Edit<'a> {
         self.old
             .iter()
             .filter(|(item, _)| !self.new.contains_key(item) && !self.others.contains(item))
+    }
+
+    fn is_alias(&self, item: &Item, other: &Item) -> bool {
+        let inode = self.inodes.get(item);
+        inode.is_some() && inode == self.inodes.get(other)
+    }
+
+    fn has_record(&self, item: &Item) -> bool {
+        let record = self.record(item);
+        record.exists() || record.with_extension(ABSENT).exists()
     }
 
     fn record(&self, item: &Item) -> PathBuf {

@@ -305,6 +305,27 @@ fn dropped_file_gets_its_original_back() {
 }
 
 #[test]
+fn other_path_to_same_file_keeps_original() {
+    for original in [None, Some("mine")] {
+        for second in ["a", "b"] {
+            let node = Node::new();
+            node.write("/opt/other", "");
+            symlink("opt", node.path("/link")).unwrap();
+            if let Some(original) = original {
+                node.write("/opt/x", original);
+            }
+            node.configure("a", Some(&writing("/opt/x", "one")));
+            node.configure(second, Some(&writing("/link/x", "two")));
+            for name in ["a", "b"] {
+                assert_eq!(node.configure(name, None), "");
+            }
+            assert_eq!(node.read("/opt/x").as_deref(), original, "{second}");
+            assert_eq!(node.records(), [""; 0]);
+        }
+    }
+}
+
+#[test]
 fn changed_file_stays() {
     let conditional = "stages: {fs: [{if: 'false', downloads: [{path: /opt/x}]}]}".to_owned();
     for config in [writing("/opt/x", "ours"), conditional] {
