@@ -126,6 +126,7 @@ pub fn watch(environment: &Environment<'_>) -> anyhow::Result<()> {
     let mut is_stopping = false;
     let mut last_error = String::new();
     loop {
+        guard.save_newly_declared_files();
         let observation = guard.observe(is_stopping);
         let previous = mem::replace(&mut uptime, machine.uptime());
         now += uptime.saturating_sub(previous).min(MAX_POLL_SECONDS);

@@ -28,7 +28,7 @@ use strum::{Display, EnumIter, IntoEnumIterator as _};
 use crate::host::declared::ORIGINALS;
 use crate::host::files::{OEM, remove_file};
 use crate::host::{hooks, image_files, notes, plan};
-pub(crate) use single_files::save_declared;
+pub(crate) use single_files::{save_declared, save_files_of};
 
 /// The configuration from before the change, with the same paths as on the node.
 pub(crate) const SAVED: &str = "/usr/local/.kairos/configuration/saved";

@@ -16,12 +16,13 @@ use anyhow::Context as _;
 use api_types::agent::node_config::{ConfigCode, file_path, other_content};
 use api_types::agent::{StepResult, UpgradeCode};
 use api_types::names::{ENV_CLOUD_CONFIG, ENV_CONTENT_HASH, ENV_NODE_NAME};
-use kairos_host::cloud_config::HEADER;
+use kairos_host::cloud_config::{self, HEADER};
 use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 use ring::digest::{SHA256, digest};
 
 use crate::host::config_check::{Checked, SKIPPED};
+use crate::host::configuration::{SAVED, save_files_of};
 use crate::host::declared::read_cloud_config;
 use crate::host::files::{remove_file, write_private};
 use crate::steps::Failure;
@@ -126,6 +127,11 @@ pub fn run(args: &NodeConfigArgs, container: &Container<'_>) -> Result<StepResul
         return Ok(StepResult::new(ConfigCode::ConfigChecked, "").with_version(Some(&hash)));
     }
 
+    // A timer may run the stage `reconcile` before the watchdog has found the new file.
+    if host.exists(SAVED) {
+        let steps = cloud_config::steps(&path, new.as_deref().unwrap_or_default());
+        save_files_of(&host, &commands, steps)?;
+    }
     let applied = apply(&host, &path, old.as_deref(), new.as_deref());
     container.sync(&host);
     let mut warnings = applied?;

@@ -399,6 +399,23 @@ fn error_of_parallel_unnamed_step_goes_by_command() {
     }
 }
 
+/// A timer runs the stage `reconcile` every hour, also while a pause holds the reboot back.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn file_written_before_reboot_is_restored() {
+    let machine = kairos();
+    let file = format!("{{path: /{TEMPLATE}, content: new}}");
+    change(
+        &machine,
+        &format!("stages: {{reconcile: [{{files: [{file}]}}]}}"),
+    );
+    machine.write("event", &format!("echo new > $HOST_DIR/{TEMPLATE}\n"));
+    machine.write("api", "0 claimed\n9600 joined\n");
+    machine.watch();
+    assert_has_ended(&machine);
+    assert_eq!(machine.read(TEMPLATE), "original");
+}
+
 #[test]
 #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
 fn removed_file_needs_two_boots_and_other_changes_one() {

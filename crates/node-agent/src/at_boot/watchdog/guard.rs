@@ -9,7 +9,7 @@
 //! - The power may fail between any two changes, so each is synced before the next, and the hook
 //!   that would repeat them is removed last.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::ffi::OsStr;
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -32,7 +32,8 @@ use super::rules::{
     Action, MAX_BOOTS, NodeState, Observation, Problem, Reason, Subject, Timeouts, Trial,
     restores_at_boot,
 };
-use crate::host::configuration::{self, Marker, cloud_configs};
+use crate::host::configuration::cloud_configs::{self, Changed};
+use crate::host::configuration::{self, Marker};
 use crate::host::files::{OEM, PERSISTENT, unless_missing, write_atomically, write_private};
 use crate::host::hooks;
 use crate::host::notes::{GATEWAY_REPORT, Note, Notes, Verification};
@@ -67,6 +68,8 @@ pub(super) struct Guard<'a> {
     boot_id: String,
     /// `None` unless a cloud config is on trial in this boot.
     trial: Cell<Option<Trial>>,
+    /// The cloud configs that [`Self::save_newly_declared_files`] has last found.
+    changed: RefCell<Vec<Changed>>,
 }
 
 impl<'a> Guard<'a> {
@@ -86,6 +89,7 @@ impl<'a> Guard<'a> {
             new_image: plan.change.new_image(host),
             boot_id: host.boot_id()?,
             trial: Cell::new(None),
+            changed: RefCell::default(),
             plan,
         })
     }
@@ -149,6 +153,17 @@ impl<'a> Guard<'a> {
             .into_iter()
             .find(|marker| self.has(*marker))
             .map_or(Ok(()), |marker| self.finish_restore(marker))
+    }
+
+    /// A timer runs the stage `reconcile` every hour, so a cloud config may act before the reboot.
+    pub(super) fn save_newly_declared_files(&self) {
+        if self.has(Marker::Armed)
+            && let Ok(changed) = cloud_configs::changed(self.host)
+            && changed != *self.changed.borrow()
+        {
+            self.changed.replace(changed);
+            self.save_declared_files();
+        }
     }
 
     fn save_declared_files(&self) {

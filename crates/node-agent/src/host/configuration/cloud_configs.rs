@@ -12,6 +12,7 @@ use super::{EXCLUDED, SAVED};
 use crate::host::declared;
 
 /// A cloud config that the command has added, edited or removed.
+#[derive(PartialEq, Eq)]
 pub(crate) struct Changed {
     /// The absolute path on the node, as yip logs it.
     pub(crate) path: String,

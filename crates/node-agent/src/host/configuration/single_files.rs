@@ -2,13 +2,15 @@
 //!
 //! The persistent partition is too large to save, so this covers the files that the cloud configs
 //! declare, and the SSH keys. Nobody knows a new cloud config until the command has written it, so
-//! they are saved again before a stage can run it. Only the first state of a file counts.
+//! they are saved again as soon as the watchdog finds it, and before the stages of each boot. Only
+//! the first state of a file counts.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use kairos_host::cloud_config::Step;
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use walkdir::WalkDir;
@@ -24,9 +26,20 @@ const ABSENT: &str = "absent";
 
 /// Saves these files, or that they are missing. A file that fails does not stop the others.
 pub(crate) fn save_declared(host: &HostRoot, commands: &Commands) -> anyhow::Result<()> {
-    let paths = declared::all_steps(host)?
+    let steps = declared::all_steps(host)?
         .into_iter()
-        .flat_map(|(_, steps)| steps)
+        .flat_map(|(_, steps)| steps);
+    save_files_of(host, commands, steps)
+}
+
+/// Like [`save_declared`], for these steps, which need not be in a cloud config yet.
+pub(crate) fn save_files_of(
+    host: &HostRoot,
+    commands: &Commands,
+    steps: impl IntoIterator<Item = Step>,
+) -> anyhow::Result<()> {
+    let paths = steps
+        .into_iter()
         .flat_map(|step| step.files)
         .map(|file| file.path)
         .chain(declared::authorized_keys(host)?.into_values());

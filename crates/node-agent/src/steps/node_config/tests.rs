@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use contracts::samples;
-use kairos_host::cloud_config;
 use kairos_host::commands::Commands;
 use tempfile::TempDir;
 
@@ -323,6 +322,16 @@ fn other_path_to_same_file_keeps_original() {
             assert_eq!(node.records(), [""; 0]);
         }
     }
+}
+
+/// A timer may run the stage `reconcile` as soon as the cloud config exists.
+#[test]
+fn declared_file_is_saved_before_cloud_config_is_written() {
+    let node = Node::new();
+    fs::create_dir_all(node.path(SAVED)).unwrap();
+    let config = b"stages: {reconcile: [{files: [{path: /opt/x}]}]}";
+    node.run(Step::Apply, "shop/a", Some(config)).unwrap();
+    assert!(node.path(&format!("{SAVED}/absent/opt/x")).exists());
 }
 
 #[test]
