@@ -64,7 +64,7 @@ pub(crate) enum Note {
     FirstBoot,
     /// The late stages that have hung, or were as slow as the timeout, before a NodeOp's change.
     SlowStages,
-    /// What is wrong with a cloud config, as a sentence.
+    /// What is wrong with a cloud config or with the kubelet, as a sentence.
     Finding,
 }
 

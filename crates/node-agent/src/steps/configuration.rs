@@ -480,10 +480,14 @@ fn wait_for_restore(
     if notes.find(Note::Problem).is_none() {
         return Err(Failure::new(format!("The node {restored}."), &next_step));
     }
-    let log = notes
-        .find(Note::Journal)
-        .map(|path| format!(", and its log is in {path}"))
-        .unwrap_or_default();
+    let node = container.variable(ENV_NODE_NAME).unwrap_or("NODE");
+    let (namespace, _) = args.owner.split_once('/').unwrap_or_default();
+    let read_log = notes.find(Note::Journal).map(|path| {
+        format!(
+            "To read the log, run `kubectl kairos run -n {namespace} -l \
+             kubernetes.io/hostname={node} -- cat /host{path}`. "
+        )
+    });
     let problem = match notes.find(Note::Finding) {
         Some(_) => format!("{} The node", notes.quote(Note::Finding)),
         None => format!(
@@ -491,8 +495,8 @@ fn wait_for_restore(
             notes.quote(Note::Problem)
         ),
     };
-    let cause = format!("{problem} {restored}. The rejected files are in {REJECTED}{log}.");
+    let cause = format!("{problem} {restored}. The rejected files are in {REJECTED}.");
     Err(StepResult::new(UpgradeCode::FellBack, cause)
-        .with_next_step(&next_step)
+        .with_next_step(read_log.unwrap_or_default() + &next_step)
         .into())
 }

@@ -418,6 +418,37 @@ fn file_written_before_reboot_is_restored() {
 
 #[test]
 #[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn restore_names_failing_service_and_command_for_log() {
+    for (properties, is_named) in [
+        ("NRestarts=12\nActiveState=activating\n", true),
+        ("NRestarts=0\nActiveState=failed\n", true),
+        ("NRestarts=1\nActiveState=activating\n", false),
+        ("NRestarts=12\nActiveState=active\n", false),
+    ] {
+        let machine = kairos();
+        let unit = format!("Id=k3s-agent.service\n{properties}");
+        machine.write("units/k3s-agent", &unit);
+        machine.write(
+            "units/k3s",
+            "Id=k3s.service\nNRestarts=0\nActiveState=inactive\n",
+        );
+        change(
+            &machine,
+            &with_header("stages: {initramfs: [{commands: [echo broken > etc/rancher/x]}]}"),
+        );
+        let message = roll_out(&machine).1.unwrap_err();
+        let command = format!(
+            "`kubectl kairos run -n default -l kubernetes.io/hostname=node-1 -- cat \
+             /host/{KEPT}/journal`"
+        );
+        assert!(message.contains(&command), "{message}");
+        assert!(message.contains("has not joined its cluster"), "{message}");
+        assert_eq!(message.contains("k3s-agent"), is_named, "{message}");
+    }
+}
+
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
 fn removed_file_needs_two_boots_and_other_changes_one() {
     for (path, boots) in [(OTHER, 2), (SETTING, 1)] {
         let machine = kairos();

@@ -384,7 +384,7 @@ fn power_cut_at_each_write_ends_restored() {
         assert_has_ended(&machine);
         if !was_cut {
             // Fewer cuts would mean that a write bypasses the fakes.
-            assert_eq!(cut - 1, 27);
+            assert_eq!(cut - 1, 28);
             break;
         }
     }

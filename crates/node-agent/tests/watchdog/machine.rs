@@ -129,7 +129,7 @@ esac"#,
         r#"case $1 in
 reboot) echo "$now" > "$HOST_DIR/rebooted" ;;
 start) [ "$4" != reboot.target ] || echo "$now" > "$HOST_DIR/rebooted" ;;
-show) [ ! -e "$HOST_DIR/units/$3" ] || cat "$HOST_DIR/units/$3" ;;
+show) for unit; do [ ! -e "$HOST_DIR/units/$unit" ] || cat "$HOST_DIR/units/$unit"; echo; done ;;
 esac"#,
     ),
     // Time advances only here. Kairos clears the boot assessment some time after the watchdog has

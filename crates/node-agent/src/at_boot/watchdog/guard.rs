@@ -420,6 +420,12 @@ impl<'a> Guard<'a> {
             // GRUB and the stage `rootfs` read /oem before the hook can restore it. The hook
             // repeats what fails here.
             drop(self.restore());
+            if problem == Problem::NotJoined
+                && let Some(unit) = self.failing_kubelet()
+            {
+                let finding = format!("{unit} fails with the change, so the node {problem}.");
+                self.write_note(Note::Finding, &finding);
+            }
         }
         self.print(&format!("{} now", self.describe(problem)));
         self.save_journal(problem);
@@ -556,6 +562,22 @@ impl<'a> Guard<'a> {
             }
             Err(error) => self.print(&format!("{error:#}")),
         }
+    }
+
+    /// Returns the kubelet's unit if it has failed, or systemd keeps restarting it. Its log says
+    /// why, but may quote a password.
+    fn failing_kubelet(&self) -> Option<String> {
+        let mut arguments: Vec<&dyn AsRef<OsStr>> =
+            vec![&"show", &"--property=Id,ActiveState,NRestarts"];
+        arguments.extend(KUBELET_UNITS.iter().map(|unit| unit as &dyn AsRef<OsStr>));
+        let units = self.commands.probe("systemctl", &arguments).stdout;
+        units.split("\n\n").find_map(|unit| {
+            let value = |prefix: &str| unit.lines().find_map(|line| line.strip_prefix(prefix));
+            let restarts: u32 = value("NRestarts=")?.parse().ok()?;
+            let state = value("ActiveState=")?;
+            let id = value("Id=")?;
+            (state == "failed" || state == "activating" && restarts > 1).then(|| id.to_owned())
+        })
     }
 
     fn kubelet_journal(&self) -> anyhow::Result<String> {
