@@ -30,8 +30,10 @@ use crate::state::observed::{MIN_AGE, controller, failure, is_lost, label, resul
 use crate::state::placement::has_substitute;
 use crate::state::text::sentences;
 
-/// What the container that confirms or cancels a change may be waiting for.
-pub(crate) const CONTAINER_WAITS: &str = "The node may be waiting for its gateway or its restore.";
+/// Why the container that confirms a change is still running, as it does in every healthy boot.
+pub(crate) const STILL_CHECKING: &str = "The node is still checking its boot and its network.";
+/// The same for the container that cancels a change.
+const STILL_RESTORING: &str = "The node has not restored its configuration yet.";
 /// Why the confirmation takes longer than one boot, and why its container is killed.
 pub(crate) const SECOND_BOOT: &str = "A node whose cloud config has changed boots twice.";
 
@@ -127,8 +129,11 @@ pub(crate) async fn resolve(
     };
     let Some(failure) = failure(&pod) else {
         let is_running = container.is_some_and(|container| container.running.is_some());
-        let is_waiting = is_running && is_guarded;
-        return pending(if is_waiting { CONTAINER_WAITS } else { "" });
+        return pending(match resolution {
+            _ if !is_running || !is_guarded => "",
+            Resolution::Confirm => STILL_CHECKING,
+            Resolution::Cancel => STILL_RESTORING,
+        });
     };
     // A full node rejects each new Pod at once.
     let now = context.requests.now();

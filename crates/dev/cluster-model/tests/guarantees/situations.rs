@@ -792,7 +792,7 @@ mod configuration {
         for event in ["Delete", "Rename"] {
             let base = "Configure/Servers/ControlPlane/ChangeLosesGateway";
             let ending = play(&format!("{base}/Verifying+60:{event}"));
-            let message = ["may be waiting for its gateway or its restore"];
+            let message = ["is still checking its boot and its network"];
             assert!(ending.time_of(&message).is_some());
             assert!(ending.time_of(&["restores its configuration"]).is_some());
         }

@@ -15,7 +15,7 @@ use crate::annotations::claims::{self, cordoned_by};
 use crate::annotations::writer;
 use crate::cleanup;
 use crate::node::recheck::has_left_verified_boot;
-use crate::node::unconfirmed::{CONTAINER_WAITS, SECOND_BOOT, until};
+use crate::node::unconfirmed::{SECOND_BOOT, STILL_CHECKING, until};
 use crate::objects::{ANNOTATION_BOOT_ID, reboot_pod_name, verify_pod, verify_pod_name};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -137,7 +137,7 @@ async fn not_started(
     let name = node.name_any();
     if node.is_ready() && pods::runs_watchdog_container(pod) && pods::age(reconcile, pod) >= MIN_AGE
     {
-        return Ok(await_confirmation(reconcile, &name, entry, CONTAINER_WAITS));
+        return Ok(await_confirmation(reconcile, &name, entry, STILL_CHECKING));
     }
     Ok(match pods::not_started(reconcile, node, pod).await? {
         outcome if entry.internal.unconfirmed.is_none() => outcome,

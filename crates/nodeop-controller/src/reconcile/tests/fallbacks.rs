@@ -549,8 +549,7 @@ mod configuration {
         world.patch(&world.paths("-verify")[0], status);
         run_for(&mut world, 30).await;
         let deadline = world.entry("a").deadline.unwrap().0;
-        let expected =
-            deadline.strftime("until %F %R UTC. The node may be waiting for its gateway");
+        let expected = deadline.strftime("until %F %R UTC. The node is still checking");
         let message = message(&world, "a");
         assert!(message.contains(&expected.to_string()), "{message}");
     }
