@@ -461,7 +461,6 @@ fn final_summary(
     if has_succeeded && !(is_replaced && entries.is_empty()) {
         let nodes = match counts.total {
             total if !selection.protected.is_empty() => format_node_count(counts.completed, total),
-            0 => "0 nodes".to_owned(),
             1 => "1 node".to_owned(),
             // The NodeOp of an upgrade excludes the nodes that an earlier attempt has completed.
             total
@@ -480,6 +479,8 @@ fn final_summary(
                 format!("{nodes} already runs {version}.{left_out}")
             }
             Some(version) => format!("{nodes} already run {version}.{left_out}"),
+            // A retry excludes the nodes that have completed, which may be all of them.
+            None if counts.total == 0 => format!("No node was left to run on.{left_out}"),
             None => format!("{nodes} completed{}.{left_out}{why}", skips(counts)),
         };
         return Summary {

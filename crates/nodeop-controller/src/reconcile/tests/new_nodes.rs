@@ -163,7 +163,7 @@ async fn uid_exclusion_ends_with_new_registration() {
     let spec = following(json!({"command": ["true"], "excludeNodes": ["uid-of-a"]}));
     let mut world = World::new(&spec, &["a"]);
     world.reconcile().await.unwrap();
-    assert_progressing(&world, Reason::Completed, "0 nodes");
+    assert_progressing(&world, Reason::Completed, "No node was left");
     join(&mut world, "a", "a-2").await;
     world.reach("a", NodeStep::Running).await;
 }

@@ -220,7 +220,7 @@ fn empty_operation_waits_unless_named_or_started() {
     started_at.status.get_or_insert_default().start_time = Some(Time(at(0)));
     for node_op in [named, started_at] {
         let done = said(&next_status(&node_op, &[], &none));
-        assert_eq!(done, "Completed, Completed: 0 nodes completed.");
+        assert_eq!(done, "Completed, Completed: No node was left to run on.");
     }
 }
 
