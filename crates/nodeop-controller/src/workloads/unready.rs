@@ -3,7 +3,7 @@
 use std::fmt;
 
 use api_types::PodExt as _;
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::text::one_line;
 
@@ -19,7 +19,7 @@ const MAX_NAME_BYTES: usize = 63;
 pub(super) enum Cause {
     /// The Pod has no node. Contains the scheduler's message.
     Unscheduled(String),
-    /// A container has exited, with this reason.
+    /// A container has exited, with this reason and exit code.
     Crashes(String),
     /// The image of a container cannot be pulled, for this reason.
     NoImage(String),
@@ -72,6 +72,10 @@ impl Cause {
 
     /// The reasons come from the kubelet's `images` and `kuberuntime` packages.
     fn from_container(container: &ContainerStatus) -> Option<Self> {
+        let crash = |reason: &str, ended: Option<&ContainerStateTerminated>| {
+            let code = ended.map(|ended| format!(" with exit code {}", ended.exit_code));
+            Self::Crashes(one_line(reason, MAX_REASON_BYTES) + &code.unwrap_or_default())
+        };
         let state = container.state.as_ref()?;
         if let Some(ended) = state
             .terminated
@@ -79,11 +83,14 @@ impl Cause {
             .filter(|ended| ended.exit_code != 0)
         {
             let reason = ended.reason.as_deref().unwrap_or("Error");
-            return Some(Self::Crashes(one_line(reason, MAX_REASON_BYTES)));
+            return Some(crash(reason, Some(ended)));
         }
         let reason = one_line(state.waiting.as_ref()?.reason.as_ref()?, MAX_REASON_BYTES);
         Some(match reason.as_str() {
-            "CrashLoopBackOff" => Self::Crashes(reason),
+            "CrashLoopBackOff" => {
+                let previous = container.last_state.as_ref();
+                crash(&reason, previous.and_then(|run| run.terminated.as_ref()))
+            }
             "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
                 Self::NoImage(reason)
             }
@@ -158,7 +165,7 @@ impl UnreadyPod {
     }
 }
 
-/// Such as `Pod web-1 on worker-1: CrashLoopBackOff`.
+/// Such as `Pod web-1 on worker-1: CrashLoopBackOff with exit code 1`.
 impl fmt::Display for UnreadyPod {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let cause = match &self.cause {
@@ -220,6 +227,21 @@ mod tests {
         }
         let slow = unready(Some("a"), &json!({"phase": "Running"}));
         assert!(slow.next_step().contains("workloadTimeoutSeconds"));
+    }
+
+    #[test]
+    fn crash_has_its_exit_code() {
+        let ended = json!({"terminated": {"exitCode": 3, "reason": "Error"}});
+        let mut restarting = waiting("CrashLoopBackOff");
+        restarting[0]["lastState"] = ended.clone();
+        for (containers, expected) in [
+            (json!([{"name": "c", "state": ended}]), "Error"),
+            (restarting, "CrashLoopBackOff"),
+        ] {
+            let pod = unready(Some("a"), &json!({"containerStatuses": containers}));
+            let expected = format!("Pod web on a: {expected} with exit code 3");
+            assert_eq!(pod.to_string(), expected);
+        }
     }
 
     /// Without `-c`, kubectl only says that the main container is waiting.
