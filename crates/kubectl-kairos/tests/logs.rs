@@ -252,6 +252,26 @@ fn logs_of_node_config_come_from_its_node_op() {
 }
 
 #[test]
+fn commands_show_pause_of_failed_node_config() {
+    for (command, expected) in [
+        ("status", "nodeconfig/c: Failed (paused)"),
+        ("pause", "nodeconfig/c paused"),
+        ("resume", "nodeconfig/c resumed"),
+        ("retry", "run `kubectl kairos resume nodeconfig/c`"),
+    ] {
+        let output = kairos(&format!("{command} nodeconfig/c"), |path| {
+            let config = json!({"metadata": {"name": "c"}, "spec": {"paused": true},
+                "status": {"phase": "Failed"}});
+            if path.contains("/nodeconfigs/c") {
+                return config.to_string();
+            }
+            json!({"metadata": {}, "items": []}).to_string()
+        });
+        assert!(format!("{output:?}").contains(expected), "{output:?}");
+    }
+}
+
+#[test]
 fn malformed_objects_do_not_prevent_rollback() {
     let output = kairos("rollback worker-1 --dry-run=client", |path| {
         let late = json!({"name": "late", "creationTimestamp": "9999-12-31T23:59:59Z"});

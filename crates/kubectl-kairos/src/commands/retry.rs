@@ -248,6 +248,10 @@ pub(crate) async fn run(
     let started = format!("{}/{name}", operation.kind.resource());
     let follow = connection.command(&format!("kubectl kairos status {started} --watch"));
     terminal::print(&[format!("{started} {}", describe(&operation, &nodes))])?;
+    if operation.spec.paused && operation.kind != Kind::NodeOp {
+        let resume = connection.command(&format!("kubectl kairos resume {started}"));
+        terminal::note(&format!("It stays paused. To continue, run {resume}."));
+    }
     terminal::note(&format!("To watch it, run {follow}."));
     Ok(ExitCode::SUCCESS)
 }

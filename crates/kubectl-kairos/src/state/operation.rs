@@ -372,6 +372,10 @@ impl Operation {
             Some(UpgradePhase::Running) => (Severity::Active, "Running"),
             Some(UpgradePhase::Unknown) => (Severity::Warning, "Unknown"),
         };
+        // The pause holds back a retry, an edit and new nodes.
+        if self.is_finished() && self.spec.paused {
+            return severity.paint(&format!("{word} (paused)"));
+        }
         severity.paint(word)
     }
 }
@@ -461,6 +465,13 @@ mod tests {
             );
             assert_eq!(edited.blocker(), expected);
         }
+    }
+
+    #[test]
+    fn result_does_not_hide_pause() {
+        let mut failed = operation("Failed", &[]);
+        failed.spec = serde_json::json!({"paused": true}).into();
+        assert!(failed.phase_label().contains("Failed (paused)"));
     }
 
     #[test]

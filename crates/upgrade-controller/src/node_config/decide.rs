@@ -33,6 +33,7 @@ use crate::status::set_conditions;
 type Plan = crate::plan::Plan<NodeConfigStatus>;
 
 const RETRY: &str = "give the annotation operator.kairos.io/retry a new value";
+const PAUSED: &str = " No edit, retry or new node starts while spec.paused is true.";
 const FIXED_FIELDS: &str = "The edit of nodeSelector or fallbackAfterSeconds";
 
 /// The state that a decision is based on.
@@ -245,7 +246,9 @@ impl Observed<'_> {
             status.observed_generation = self.config.metadata.generation;
         }
         status.phase = reported.phase;
-        status.message.clone_from(&reported.message);
+        let is_held = self.config.spec.paused && has_finished(&reported.conditions);
+        let pause = if is_held { PAUSED } else { "" };
+        status.message = reported.message.clone().map(|message| message + pause);
         status.summary.clone_from(&reported.summary);
         status.content_hash = reported.content_hash.clone().or(status.content_hash);
         status.conditions.clone_from(&reported.conditions);

@@ -286,6 +286,19 @@ fn after_failure_selector_waits_for_retry() {
 }
 
 #[test]
+fn finished_rollout_names_its_pause() {
+    for (state, nodes) in [(STOPPED, FAILED), (COMPLETED, DONE)] {
+        let mut fixture = Fixture::with_status(state, nodes);
+        for paused in [true, false] {
+            fixture.edit(&format!("paused: {paused}"));
+            fixture.reconcile();
+            let message = fixture.status().message.as_ref().unwrap();
+            assert_eq!(message.contains("spec.paused"), paused, "{message}");
+        }
+    }
+}
+
+#[test]
 fn same_request_in_other_words_is_no_retry() {
     let mut fixture = Fixture::new("cloudConfigRef: {name: a}");
     fixture.retry("1");
