@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
-use anyhow::Context as _;
-use api_types::nodeop::no_node;
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use anyhow::{Context as _, bail, ensure};
+use api_types::nodeop::{Concurrency, no_node};
 use k8s_openapi::jiff::SignedDuration;
+use operator_runtime::names::is_object_name;
 use serde_json::{Value, json};
 
 use crate::output::terminal;
 
 /// Timeout of one request, unless a flag sets another.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The limit of Kubernetes for the name of a custom resource.
+const MAX_NAME_LENGTH: usize = 253;
 
 /// The flags with which kubectl selects cluster and namespace. Read them with [`given`].
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -103,8 +105,8 @@ pub(crate) struct RolloutFlags {
     pub selector: Option<String>,
     /// Number of nodes at a time, or a percentage such as 25%; 0 means all. Control-plane nodes
     /// always reboot one at a time.
-    #[arg(long, value_name = "NODES")]
-    concurrency: Option<String>,
+    #[arg(long, value_name = "NODES", value_parser = concurrency)]
+    concurrency: Option<Concurrency>,
     /// Start no further node after a failure.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
@@ -112,12 +114,35 @@ pub(crate) struct RolloutFlags {
 }
 
 impl RolloutFlags {
-    /// Returns the value of `spec.concurrency`. The API server validates it.
-    pub(crate) fn concurrency(&self) -> Option<IntOrString> {
-        let text = self.concurrency.as_ref()?;
-        let number = text.parse().map(IntOrString::Int);
-        Some(number.unwrap_or_else(|_| IntOrString::String(text.clone())))
+    /// Returns the value of `spec.concurrency`.
+    pub(crate) fn concurrency(&self) -> Option<&Concurrency> {
+        self.concurrency.as_ref()
     }
+}
+
+/// A dry run sends nothing, so this cannot be left to the API server.
+fn concurrency(text: &str) -> anyhow::Result<Concurrency> {
+    match (text.parse(), text.strip_suffix('%').map(str::parse)) {
+        (Ok(count @ 0..), _) => Ok(Concurrency::nodes(count)),
+        (_, Some(Ok(percent @ 1..=100))) => Ok(Concurrency::percent(percent)),
+        _ => bail!("expected a number of nodes from 0, or a percentage from 1% to 100%"),
+    }
+}
+
+/// Parses the name of an object that a command may create.
+pub(crate) fn object_name(text: &str) -> anyhow::Result<String> {
+    name_of_at_most(MAX_NAME_LENGTH, text)
+}
+
+/// Like [`object_name`], for a kind with shorter names.
+pub(crate) fn name_of_at_most(length: usize, text: &str) -> anyhow::Result<String> {
+    let is_label = |part: &str| is_object_name(part) && !part.ends_with('-');
+    ensure!(
+        text.split('.').all(is_label) && text.len() <= length && text == text.to_lowercase(),
+        "expected a name such as site-a, of at most {length} lowercase letters, digits, hyphens \
+         and dots"
+    );
+    Ok(text.to_owned())
 }
 
 /// kubectl's dry-run flags.

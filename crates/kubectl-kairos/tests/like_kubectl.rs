@@ -271,6 +271,28 @@ fn errors_name_cause_without_credential() {
 }
 
 #[test]
+fn dry_run_rejects_invalid_flags() {
+    let world = World::new();
+    for (flag, code) in [
+        ("--name=", 2),
+        ("--name=Site_A", 2),
+        ("--name=site-a.1", 0),
+        ("--concurrency=150%", 2),
+        ("--concurrency=0%", 2),
+        ("--concurrency=-1", 2),
+        ("--concurrency=all", 2),
+        ("--concurrency=100%", 0),
+        ("--concurrency=0", 0),
+    ] {
+        for command in [["upgrade", "--", "os:1"], ["run", "--", "true"]] {
+            let args = [&[command[0], flag, "--dry-run=client"], &command[1..]].concat();
+            let (found, text) = world.run(&args);
+            assert_eq!(found, Some(code), "{args:?}: {text}");
+        }
+    }
+}
+
+#[test]
 fn unknown_user_is_not_anonymous() {
     assert_fails(&World::new().run(&["status", "--user=an"]), "no user an");
 }

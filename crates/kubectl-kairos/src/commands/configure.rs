@@ -14,7 +14,6 @@ use api_types::nodeconfig::MAX_NAME_LENGTH;
 use kairos_host::cloud_config::{self, Rejection};
 use kube::ResourceExt as _;
 use operator_runtime::merge_patch::difference;
-use operator_runtime::names::is_object_name;
 use serde_json::{Value, json};
 
 use crate::client::connection::Connection;
@@ -22,7 +21,7 @@ use crate::client::follow::Follower;
 use crate::client::watch::watch;
 use crate::client::{files, find, upgrades};
 use crate::commands::upgrade::edit;
-use crate::flags::{ConnectionFlags, DryRunFlags, RolloutFlags};
+use crate::flags::{ConnectionFlags, DryRunFlags, RolloutFlags, name_of_at_most};
 use crate::output::terminal::{note, print};
 use crate::render::progress::Verbosity;
 use crate::request::manifest::{manifest, remove_nulls};
@@ -72,15 +71,7 @@ pub(crate) struct ConfigureArguments {
 
 fn config_name(text: &str) -> anyhow::Result<String> {
     let name = text.strip_prefix("nodeconfig/").unwrap_or(text);
-    let is_label = |part: &str| is_object_name(part) && !part.ends_with('-');
-    ensure!(
-        name.split('.').all(is_label)
-            && name.len() <= MAX_NAME_LENGTH
-            && name == name.to_lowercase(),
-        "expected a name such as tuning, of at most {MAX_NAME_LENGTH} lowercase letters, digits, \
-         hyphens and dots"
-    );
-    Ok(name.to_owned())
+    name_of_at_most(MAX_NAME_LENGTH, name)
 }
 
 /// Reads the cloud config, and fails for a mistake that every node would reject. Only a node's own

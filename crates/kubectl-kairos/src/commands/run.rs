@@ -18,7 +18,7 @@ use crate::client::follow::Follower;
 use crate::client::pod_logs::{self, Source};
 use crate::client::upgrades;
 use crate::client::watch::watch;
-use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
+use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags, object_name};
 use crate::output::terminal::{note, paragraph};
 use crate::render::progress::Verbosity;
 use crate::render::summary::groups;
@@ -73,7 +73,7 @@ pub(crate) struct RunArguments {
     #[command(flatten)]
     pull: PullFlags,
     /// Name of the NodeOp, by which another terminal can pause it or show its status.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = object_name)]
     name: Option<String>,
     /// Number of times to retry a failed command on the same node.
     #[arg(long, value_name = "TIMES", default_value_t = 0)]

@@ -28,7 +28,7 @@ use crate::client::follow::Follower;
 use crate::client::upgrades::PREVIEW_PREFIX;
 use crate::client::watch::watch;
 use crate::commands::retry;
-use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags};
+use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags, object_name};
 use crate::output::terminal;
 use crate::output::text::{duration, shell_words};
 use crate::render::preview;
@@ -91,7 +91,7 @@ pub(crate) struct UpgradeArguments {
     no_preflight: bool,
     /// Name of the NodeOpUpgrade to create or edit. Defaults to "kairos", which is not created
     /// while another upgrade may select the same nodes.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = object_name)]
     name: Option<String>,
     /// Fail if the upgrade does not exist.
     #[arg(long)]
