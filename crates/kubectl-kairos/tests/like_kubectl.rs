@@ -239,6 +239,8 @@ fn errors_name_cause_without_credential() {
         let exec = json!({"apiVersion": version, "command": "/bin/sh", "args": ["-c", script]});
         world.kubeconfig(&json!({"exec": exec}))
     };
+    let missing = json!({"exec": {"apiVersion": "client.authentication.k8s.io/v1",
+        "command": "./cloud-login", "installHint": "Ask the platform team."}});
     let with_password = world
         .kubeconfig(&json!({}))
         .replace("http://", "https://ann:hunter2@");
@@ -262,6 +264,8 @@ fn errors_name_cause_without_credential() {
             exec(r#"printf %s '{"status": {"token": "hunter2\n"}}'"#),
             "token",
         ),
+        (world.kubeconfig(&missing), "cloud-login"),
+        (world.kubeconfig(&missing), "Ask the platform team."),
         (with_password, "is reachable"),
         ("#".repeat(17 << 20), "16 MiB"),
     ] {

@@ -11,6 +11,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::api::{
     ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams,
 };
+use kube::config::ExecConfig;
 use kube::{Api, Client, Config, Error, Resource, ResourceExt as _};
 use operator_runtime::client::{Clients, deadline, ignore_proxy_of_environment};
 use operator_runtime::names::is_object_name;
@@ -67,6 +68,7 @@ impl Connection {
         if config.auth_info.exec.is_none() && config.auth_info.auth_provider.is_none() {
             return Self::new(config, flags, permissions);
         }
+        let plugin = config.auth_info.exec.clone();
         // kube runs a credential plugin itself, and panics if its token is not fit for a header.
         let hook = panic::take_hook();
         panic::set_hook(Box::new(|panic| {
@@ -78,7 +80,19 @@ impl Connection {
         }));
         let connection = Self::new(config, flags, permissions);
         panic::set_hook(hook);
-        connection
+        // kube does not name a plugin that it cannot start.
+        connection.map_err(|error| match plugin {
+            Some(ExecConfig {
+                command: Some(command),
+                install_hint,
+                ..
+            }) => {
+                let hint = install_hint.unwrap_or_default();
+                let advice = format!("Check the credential plugin {command}. {}", hint.trim());
+                anyhow!("{error:#}. {}", advice.trim_end())
+            }
+            Some(_) | None => error,
+        })
     }
 
     /// Returns a connection with this configuration. Sends nothing.
