@@ -30,8 +30,8 @@ rules:
   verbs: [create, get]
 - apiGroups: [""]
   resources: [secrets]
-  # delete, list, patch: `configure` applies its Secret, and deletes its old ones.
-  verbs: [create, delete, list, patch]
+  # delete, patch: `configure` applies its Secret, and deletes the previous one.
+  verbs: [create, delete, patch]
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list, patch]

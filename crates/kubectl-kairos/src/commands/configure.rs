@@ -40,7 +40,7 @@ pub(crate) const PERMISSIONS: Permissions = Permissions {
     rules: &[
         ("nodeconfigs.operator.kairos.io", "create get list patch"),
         ("nodeops.operator.kairos.io", "get list"),
-        ("secrets", "create delete list patch"),
+        ("secrets", "create delete patch"),
     ],
 };
 
@@ -136,9 +136,7 @@ pub(crate) async fn run(
         return Ok(ExitCode::SUCCESS);
     }
     await_rollout(&connection, name).await?;
-    let exit_code = watch(&connection, ObjectKind::CONFIG, name).await?;
-    secret::prune(&connection, name).await;
-    Ok(exit_code)
+    watch(&connection, ObjectKind::CONFIG, name).await
 }
 
 /// Waits until the current spec has a NodeOp or a result. Before that, the status may show the
@@ -180,7 +178,16 @@ async fn apply(
         anyhow::Ok(outcome)
     };
     let outcome = written.await;
-    secret::prune(connection, name).await;
+    let unused = match outcome {
+        Ok(_) => existing
+            .as_ref()
+            .and_then(|config| config.spec.cloud_config_ref.clone())
+            .map(|secret| secret.name),
+        Err(_) => Some(secret.name()),
+    };
+    if let Some(unused) = unused {
+        secret::release(connection, name, &unused).await;
+    }
 
     let mut lines = vec![format!("nodeconfig/{name} {}", outcome?)];
     let mut details =

@@ -5,6 +5,7 @@
 //! another type affects only itself. Edits and copies start from `stored`, so they lose no field.
 
 use api_types::lenient::readable_fields;
+use api_types::osartifact::SecretKeySelector;
 use kube::api::DynamicObject;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -20,6 +21,7 @@ pub(crate) struct OperationSpec {
     /// Empty if there is none.
     pub image: String,
     pub paused: bool,
+    pub cloud_config_ref: Option<SecretKeySelector>,
     /// Untyped, because an invalid selector must not be mistaken for none, which selects all nodes.
     pub node_selector: Value,
     pub include_nodes: Vec<String>,

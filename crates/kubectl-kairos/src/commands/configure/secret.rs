@@ -2,24 +2,24 @@
 //!
 //! Each version has its own immutable Secret, named by its hash. The same file therefore changes
 //! nothing, and a node in progress keeps its version when the NodeConfig gets the next one.
-//! Kubernetes deletes the Secrets with their owner, the NodeConfig. Until then, each run of the
-//! command deletes those that nothing names, so only the Secret of a running NodeOp stays longer.
+//! Kubernetes deletes a Secret with its owner, which at first is the NodeConfig. An edit deletes
+//! the previous Secret, or hands it over to the NodeOp that still uses it. So nothing has to list
+//! Secrets, which would reveal all of the namespace.
 //!
 //! Another run may be about to name such a Secret. That run writes its Secret before the NodeConfig
 //! without an owner, and afterwards with one. The second write creates a deleted Secret again, or
-//! else changes the resourceVersion, which is a precondition of the deletion.
+//! else changes the resourceVersion, which is a precondition of the deletion and the handover.
 
-use api_types::NodeConfig;
 use api_types::names::LABEL_NODECONFIG;
-use api_types::nodeconfig::DEFAULT_KEY;
+use api_types::nodeconfig::{DEFAULT_KEY, config_name};
+use api_types::{NodeConfig, NodeOp};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
-use kube::core::PartialObjectMeta;
-use kube::{Api, Resource as _, ResourceExt as _};
-use operator_runtime::names::short_hash;
-use operator_runtime::untrusted::{self, unreadable_reason};
-use serde_json::json;
+use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
+use kube::{Api, Resource, ResourceExt as _};
+use operator_runtime::names::{is_object_name, short_hash};
+use operator_runtime::untrusted::unreadable_reason;
+use serde_json::{Value, json};
 
 use crate::client::connection::{Connection, PATCH_MANAGER};
 use crate::client::find;
@@ -59,12 +59,7 @@ impl<'a> ConfigSecret<'a> {
         owner: Option<&str>,
     ) -> anyhow::Result<()> {
         let name = self.name();
-        let owners = owner.map(|uid| {
-            json!([{
-                "apiVersion": NodeConfig::api_version(&()), "kind": NodeConfig::kind(&()),
-                "name": self.config, "uid": uid,
-            }])
-        });
+        let owners = owner.map(|uid| [owner_reference::<NodeConfig>(self.config, uid)]);
         let secret = Patch::Apply(manifest::<Secret>(json!({
             "metadata": {
                 "name": name, "labels": {LABEL_NODECONFIG: self.config}, "ownerReferences": owners,
@@ -82,44 +77,70 @@ impl<'a> ConfigSecret<'a> {
     }
 }
 
-/// Deletes the Secrets of a NodeConfig that are not in use. A failure is only a warning, because
-/// the rollout does not depend on it.
-pub(super) async fn prune(connection: &Connection, config: &str) {
-    if let Err(error) = delete_unused(connection, config).await {
-        note(&format!("warning: old Secrets may be left: {error:#}"));
+fn owner_reference<K: Resource<DynamicType = ()>>(name: &str, uid: &str) -> Value {
+    json!({"apiVersion": K::api_version(&()), "kind": K::kind(&()), "name": name, "uid": uid})
+}
+
+/// Gets rid of the Secret with this name, if the command has created it for the NodeConfig `config`
+/// and no NodeConfig names it. A failure is only a warning, because the rollout does not depend on
+/// it.
+pub(super) async fn release(connection: &Connection, config: &str, name: &str) {
+    if name.starts_with(&prefix(config))
+        && is_object_name(name)
+        && let Err(error) = delete_or_hand_over(connection, config, name).await
+        && !error.is::<Conflict>()
+    {
+        note(&format!("warning: secret/{name} may be left: {error:#}"));
     }
 }
 
-async fn delete_unused(connection: &Connection, config: &str) -> anyhow::Result<()> {
-    let api: Api<PartialObjectMeta<Secret>> = connection.api();
-    let ours = ListParams::default().labels(&format!("{LABEL_NODECONFIG}={config}"));
-    let list = untrusted::list(&api, &ours);
-    let mut unused = connection.call("list secrets", list).await?;
-    unused.retain(|secret| secret.name_any().starts_with(&prefix(config)));
+async fn delete_or_hand_over(
+    connection: &Connection,
+    config: &str,
+    name: &str,
+) -> anyhow::Result<()> {
+    let api: Api<Secret> = connection.api();
+    let parameters = PatchParams::apply(PATCH_MANAGER);
+    let patch = async |metadata: Value| {
+        let patch = Patch::Merge(json!({"metadata": metadata}));
+        let call = api.patch_metadata(name, &parameters, &patch);
+        connection
+            .call_if_exists(format!("patch secret/{name}"), call)
+            .await
+    };
+    // An empty patch reads the metadata without a further permission.
+    let secret = match patch(json!({})).await? {
+        Some(secret) if config_name(&secret) == Some(config) => secret.metadata,
+        Some(_) | None => return Ok(()),
+    };
+    let mut owners = Vec::new();
     // A name passes from a NodeConfig to its NodeOp, so this order misses none.
     for kind in [ObjectKind::CONFIG, ObjectKind::Operation(Kind::NodeOp)] {
-        if unused.is_empty() {
-            break;
-        }
         for user in find::list_unparsed(connection, kind, Scope::Namespace).await? {
             // A user may have copied the name into any field of another object.
             let spec = OperationSpec::from_object(&user).stored.to_string();
-            let is_readable = unreadable_reason(&user).is_none();
-            unused.retain(|secret| is_readable && !spec.contains(&secret.name_any()));
+            if !spec.contains(name) && unreadable_reason(&user).is_none() {
+                continue;
+            }
+            if kind == ObjectKind::CONFIG {
+                return Ok(());
+            }
+            let uid = user.uid().unwrap_or_default();
+            owners.push(owner_reference::<NodeOp>(&user.name_any(), &uid));
         }
     }
-    for secret in unused {
-        let name = secret.name_any();
+    if owners.is_empty() {
         let unchanged = DeleteParams::default().preconditions(Preconditions {
-            resource_version: secret.metadata.resource_version,
-            uid: secret.metadata.uid,
+            resource_version: secret.resource_version,
+            uid: secret.uid,
         });
-        let what = format!("delete secret/{name}");
-        let call = api.delete(&name, &unchanged);
-        match connection.call_if_exists(what, call).await {
-            Err(error) if !error.is::<Conflict>() => return Err(error),
-            Ok(_) | Err(_) => {}
-        }
+        let call = api.delete(name, &unchanged);
+        connection
+            .call_if_exists(format!("delete secret/{name}"), call)
+            .await?;
+    } else {
+        patch(json!({"resourceVersion": secret.resource_version, "ownerReferences": owners}))
+            .await?;
     }
     Ok(())
 }

@@ -21,9 +21,13 @@ struct Cluster {
     connection: Connection,
 }
 
-/// Adds what the fake lacks: server-side apply of Secrets, and the name of a missing object.
+/// Adds what the fake lacks: server-side apply of Secrets, and the name of a missing object. The
+/// user may not read Secrets.
 fn serve(objects: &mut Objects, call: &Call) -> Reply {
-    if call.method == "PATCH" && call.path.starts_with(SECRETS) {
+    if call.is_read() && call.path.starts_with(SECRETS) {
+        return Reply::rejection(403, "Forbidden");
+    }
+    if call.method == "PATCH" && call.body["kind"] == "Secret" {
         let (method, path) = match objects.get(&call.path) {
             Some(_) => ("PUT", &*call.path),
             None => ("POST", SECRETS),
@@ -255,10 +259,15 @@ async fn only_secrets_in_use_stay() {
         expected.sort();
         assert_eq!(cluster.secrets(), expected);
     }
-    let node_op = format!("{NODE_OPS}/c");
-    cluster.objects.lock().unwrap().objects.remove(&node_op);
-    secret::prune(&cluster.connection, "c").await;
-    assert_eq!(cluster.secrets(), [secret_name(SECOND)]);
+    // Kubernetes deletes each Secret with its only owner.
+    for (text, collection) in [(FIRST, NODE_OPS), (SECOND, CONFIGS)] {
+        let owners = &cluster.get(SECRETS, &secret_name(text))["metadata"]["ownerReferences"];
+        assert_eq!(owners.as_array().unwrap().len(), 1);
+        assert_eq!(
+            owners[0]["uid"],
+            cluster.get(collection, "c")["metadata"]["uid"]
+        );
+    }
 }
 
 #[tokio::test]
