@@ -33,7 +33,7 @@ use crate::node::recheck;
 use crate::observe::admission::explain_error;
 use crate::observe::other_operations::OtherOperations;
 use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
-use crate::rollout::selection::{self, Selection, View};
+use crate::rollout::selection::{self, Outlook, Selection, View};
 use crate::rollout::{
     after_last_node, audit, degradation, gates, new_nodes, preview, status, validate,
 };
@@ -145,14 +145,15 @@ async fn observe<'a>(
         own_node: context.own_node.as_deref(),
         now,
     };
+    let outlook = Outlook::new(&view);
     let reconcile = ReconcileContext {
-        due_nodes: selection::due_nodes(&view),
+        due_nodes: outlook.due_nodes,
         earlier_node: earlier_node(&view),
-        has_stopped: selection::has_stopped(&view),
-        repairs: selection::repairs(&view),
-        next_repair: selection::next_repair(&view),
-        stalled_for: selection::stalled_for(&view),
-        is_control_plane_pending: selection::is_control_plane_pending(&view),
+        has_stopped: outlook.has_stopped,
+        repairs: outlook.repairs,
+        next_repair: outlook.next_repair,
+        stalled_for: outlook.stalled_for,
+        is_control_plane_pending: outlook.is_control_plane_pending,
         is_replaced: is_replaced(node_op),
         observed: ObservedTime {
             leads_for: SignedDuration::try_from(context.leads_since.elapsed()).unwrap_or_default(),

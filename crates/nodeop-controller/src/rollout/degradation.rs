@@ -202,7 +202,7 @@ async fn judge(
         .wait
         .as_ref()
         .is_some_and(|wait| !wait.templates.is_empty());
-    if (is_due || is_waiting) && selection::next_repair(view).is_none() {
+    if (is_due || is_waiting) && selection::Outlook::new(view).next_repair.is_none() {
         if is_waiting && !is_idle(view) {
             let message = "Waiting for the nodes in progress, because workloads are not Ready.";
             return Ok(Verdict::Wait(Blocker::new(

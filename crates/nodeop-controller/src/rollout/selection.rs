@@ -365,17 +365,55 @@ fn is_preparing(entry: &NodeStatus) -> bool {
     !entry.is_finished() && !entry.is_in_progress() && !is_unavailable
 }
 
+/// What the steps of single nodes need to know about the order of all nodes. `ReconcileContext`
+/// describes the fields.
+pub(crate) struct Outlook {
+    pub due_nodes: BTreeSet<String>,
+    pub has_stopped: bool,
+    pub repairs: BTreeSet<String>,
+    pub next_repair: Option<String>,
+    pub stalled_for: Option<String>,
+    pub is_control_plane_pending: bool,
+}
+
+impl Outlook {
+    /// Answers all questions with one list of the selected nodes, which is expensive to make in a
+    /// large cluster.
+    pub(crate) fn new(view: &View<'_>) -> Self {
+        let selected = selected(view);
+        let scope = scope(view, &selected);
+        let has_stopped = stop(view, scope).is_some();
+        let repairs = repairs(view, &selected);
+        let next_repair = selected
+            .iter()
+            .find(|(name, node)| repairs.contains(*name) && awaits_repair(view, name, node));
+        let workers = workers(view, &selected, |_, _| true);
+        Self {
+            due_nodes: due_nodes(view, &selected, scope),
+            next_repair: next_repair.and_then(|(name, _)| (!has_stopped).then(|| (*name).clone())),
+            stalled_for: stalled_for(view, &selected),
+            is_control_plane_pending: matches!(workers, Workers::WaitFor(_)),
+            has_stopped,
+            repairs,
+        }
+    }
+}
+
 /// Returns the nodes that would get a slot now if they had passed their preflight.
-pub(crate) fn due_nodes(view: &View<'_>) -> BTreeSet<String> {
+fn due_nodes(
+    view: &View<'_>,
+    selected: &[(&String, &Node)],
+    scope: OperationScope,
+) -> BTreeSet<String> {
     if view.closed_gate.is_some() || !view.entries.values().any(is_preparing) {
         return BTreeSet::new();
     }
-    let selected = selected(view);
-    let first = FirstNodes::find(view, &selected);
-    let slots = free_slots(view, scope(view, &selected), first);
-    let awaited = awaited(view, &selected);
+    let first = FirstNodes::find(view, selected);
+    let slots = free_slots(view, scope, first);
+    let awaited = awaited(view, selected);
     selected
-        .into_iter()
+        .iter()
+        .copied()
         .filter(|(_, node)| first.is_none_or(|first| first.include(view, node)))
         .map(|(name, _)| name)
         .filter(|name| awaited.as_ref().is_none_or(|awaited| awaited == *name))
@@ -391,7 +429,7 @@ pub(crate) fn due_nodes(view: &View<'_>) -> BTreeSet<String> {
 /// The drains may be waiting for each other, so the earliest node continues alone. If that is a
 /// control-plane node and a worker needs repair, the worker goes first instead: the drain may need
 /// the broken worker, which would otherwise wait for the control plane.
-pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
+fn stalled_for(view: &View<'_>, selected: &[(&String, &Node)]) -> Option<String> {
     let cordoned = view
         .entries
         .iter()
@@ -415,8 +453,9 @@ pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
             &entry.internal.claim_time,
         )
     })?;
-    let broken_worker = selected(view)
-        .into_iter()
+    let broken_worker = selected
+        .iter()
+        .copied()
         .find(|(name, node)| !node.is_control_plane() && awaits_repair(view, name, node));
     match broken_worker {
         Some((worker, _)) if view.is_control_plane(earliest, entry) => Some(worker.clone()),
@@ -425,21 +464,14 @@ pub(crate) fn stalled_for(view: &View<'_>) -> Option<String> {
 }
 
 /// Returns the selected nodes that need repair, unless they are claimed or protected.
-pub(crate) fn repairs(view: &View<'_>) -> BTreeSet<String> {
-    selected(view)
-        .into_iter()
+fn repairs(view: &View<'_>, selected: &[(&String, &Node)]) -> BTreeSet<String> {
+    selected
+        .iter()
+        .copied()
         .filter(|(_, node)| needs_repair(&view.node_op.spec, node))
         .filter(|(_, node)| claimed_by(node).is_none() && !node.is_protected())
         .map(|(name, _)| name.clone())
         .collect()
-}
-
-/// Returns the first node that needs repair and could start.
-pub(crate) fn next_repair(view: &View<'_>) -> Option<String> {
-    let (name, _) = selected(view)
-        .into_iter()
-        .find(|(name, node)| awaits_repair(view, name, node))?;
-    (!has_stopped(view)).then(|| name.clone())
 }
 
 /// Returns `true` if the node needs repair, and could start.
@@ -507,19 +539,6 @@ fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
 fn is_isolated_failure(view: &View<'_>, entry: &NodeStatus) -> bool {
     view.node_op.purpose().is_automatic_rollback()
         && entry.state.is_some_and(|state| !state.is_changed())
-}
-
-/// Returns `true` if no further node will ever start.
-pub(crate) fn has_stopped(view: &View<'_>) -> bool {
-    stop(view, scope(view, &selected(view))).is_some()
-}
-
-/// Returns `true` if the workers have to wait for a control-plane node that has no result yet.
-pub(crate) fn is_control_plane_pending(view: &View<'_>) -> bool {
-    matches!(
-        workers(view, &selected(view), |_, _| true),
-        Workers::WaitFor(_)
-    )
 }
 
 /// What the control plane means for the workers of an operation.

@@ -92,7 +92,8 @@ impl Case {
     }
 
     fn due(&self) -> Vec<String> {
-        self.with_view(None, due_nodes).into_iter().collect()
+        let outlook = self.with_view(None, Outlook::new);
+        outlook.due_nodes.into_iter().collect()
     }
 
     fn with_view<T>(&self, own_node: Option<&str>, read: fn(&View<'_>) -> T) -> T {
