@@ -229,7 +229,6 @@ async fn update_status(
     let errors = context.pacing.back_off(&reconcile.owner.uid, &acted.errors);
     let blocker = selection.blocker.as_ref();
     let outcome = after_pass(&node_op.spec, before, &after, blocker, errors.as_ref(), now);
-    let entries = after.node_statuses.len();
 
     let Some(written) = store::write_status(context, node_op, after).await? else {
         return Ok(CONFLICT);
@@ -238,7 +237,7 @@ async fn update_status(
     let Some(outcome) = outcome else {
         return Ok(AfterPass::Again(written));
     };
-    context.pacing.pause(&reconcile.owner.uid, entries);
+    context.pacing.pause(&written);
     context.recent_reads.keep(written);
     Ok(AfterPass::Done(outcome))
 }

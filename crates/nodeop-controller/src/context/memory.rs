@@ -16,11 +16,14 @@ use crate::state::entry::has_preflight;
 use crate::state::requeue::NodeErrors;
 
 /// Pause after a reconcile, during which watch events only queue the next one. It grows with the
-/// size of the status, because each reconcile reads and writes all of it.
+/// size of the status, so that the progress of many nodes shares one write.
 const PAUSE_PER_ENTRY: Duration = Duration::from_millis(14);
 /// Number of status entries that add no pause. In a small operation, a pause would only delay each
 /// step.
 const FREE_ENTRIES: usize = 10;
+/// Number of finished entries that count as one while nodes are disrupted. If such nodes go one by
+/// one, there is nothing to batch, and each pause would only keep a node cordoned for longer.
+const FINISHED_PER_ENTRY: usize = 200;
 const MAX_PAUSE: Duration = Duration::from_millis(1500);
 /// Time after which a NodeOp is read again even if it has not changed. That read is how the
 /// controller notices an outage of the API server.
@@ -45,12 +48,26 @@ enum Pace {
 }
 
 impl Pacing {
-    /// Starts the pause after a reconcile that left this many entries in the status.
-    pub(crate) fn pause(&self, uid: &str, entries: usize) {
+    /// Starts the pause after a reconcile that has left the operation in this state.
+    pub(crate) fn pause(&self, node_op: &NodeOp) {
+        let all = || {
+            node_op
+                .status
+                .iter()
+                .flat_map(|status| status.node_statuses.values())
+        };
+        let unfinished = all().filter(|entry| !entry.is_finished()).count();
+        let finished = all().count() - unfinished;
+        let entries = if node_op.spec.disrupts() && unfinished > 0 {
+            unfinished + finished / FINISHED_PER_ENTRY
+        } else {
+            unfinished + finished
+        };
         let entries = u32::try_from(entries.saturating_sub(FREE_ENTRIES)).unwrap_or(u32::MAX);
         let pause = MAX_PAUSE.min(PAUSE_PER_ENTRY.saturating_mul(entries));
         let pace = Pace::PausedUntil(Instant::now() + pause);
-        self.paces.lock().insert(uid.to_owned(), pace);
+        let uid = node_op.uid().unwrap_or_default();
+        self.paces.lock().insert(uid, pace);
     }
 
     /// Returns the rest of the operation's pause.

@@ -57,7 +57,7 @@ pub(super) async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<Afte
         || fallbacks::are_pending(node_op)
         || late_fallbacks::is_watching(context, node_op)
     {
-        context.pacing.pause(&uid, status.node_statuses.len());
+        context.pacing.pause(node_op);
         return Ok(AfterPass::Done(Outcome::Idle));
     }
     context.pacing.finish(&uid, generation);
