@@ -8,6 +8,7 @@ use operator_runtime::api::Requests;
 use crate::metrics::Metrics;
 use crate::node_config::ConfigSeries;
 use crate::objects::BuildSettings;
+use crate::pacing::Pacing;
 use crate::summaries::{Summaries, WatchedUpgrade};
 
 /// The state that all reconciles share.
@@ -17,6 +18,7 @@ pub(crate) struct Context {
     pub(crate) metrics: Metrics,
     pub(crate) summaries: Summaries,
     pub(crate) configs: ConfigSeries,
+    pub(crate) pacing: Pacing,
     /// The metadata of all upgrades.
     pub(crate) upgrades: Store<WatchedUpgrade>,
     /// The metadata of all NodeOps.

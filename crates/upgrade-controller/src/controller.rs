@@ -23,6 +23,7 @@ use crate::context::{Context, WatchedNodeOp};
 use crate::metrics::Metrics;
 use crate::metrics::upgrades::GAUGES;
 use crate::node_config::{self, ConfigSeries, WatchedConfig};
+use crate::pacing::{Pacing, paced};
 use crate::reconcile::reconcile;
 use crate::summaries::{Summaries, WatchedUpgrade};
 
@@ -65,6 +66,7 @@ async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()>
         metrics,
         summaries,
         configs,
+        pacing: Pacing::default(),
         upgrades,
         node_ops,
     });
@@ -98,8 +100,11 @@ async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()>
         &context.metrics.reconciles,
         |upgrade| {
             let context = Arc::clone(&context);
-            // Boxed, because the future is large.
-            async move { Box::pin(reconcile(&upgrade, &context)).await }
+            async move {
+                // Boxed, because the future is large.
+                let reconcile = Box::pin(reconcile(&upgrade, &context));
+                paced(&context, &upgrade.metadata, reconcile).await
+            }
         },
     );
     let run_configs = run_controller(
@@ -109,7 +114,10 @@ async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()>
         &context.metrics.reconciles,
         |config| {
             let context = Arc::clone(&context);
-            async move { Box::pin(node_config::reconcile(&config, &context)).await }
+            async move {
+                let reconcile = Box::pin(node_config::reconcile(&config, &context));
+                paced(&context, &config.metadata, reconcile).await
+            }
         },
     );
     future::join(Box::pin(run_upgrades), Box::pin(run_configs)).await;

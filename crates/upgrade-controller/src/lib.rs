@@ -37,6 +37,7 @@ pub mod node_config;
 mod node_result;
 pub mod objects;
 mod observe;
+mod pacing;
 mod plan;
 mod reconcile;
 mod status;

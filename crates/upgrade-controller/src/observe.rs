@@ -64,10 +64,15 @@ pub(crate) async fn read_node_op(
 ) -> Result<Option<NodeOp>> {
     let namespace = owner.namespace().unwrap_or_default();
     let node_op = stored::read(&context.requests, &namespace, name).await?;
-    Ok(node_op.map(|found| match found {
+    let node_op = node_op.map(|found| match found {
         Stored::Readable(node_op) => node_op,
         Stored::Unreadable(unreadable) => NodeOp::readable_parts(unreadable.object),
-    }))
+    });
+    if let Some(status) = node_op.as_ref().and_then(|node_op| node_op.status.as_ref()) {
+        let entries = status.node_statuses.len();
+        context.pacing.record_read(owner.meta(), entries);
+    }
+    Ok(node_op)
 }
 
 /// Returns the upgrade, or `None` if it is gone or cannot be read.

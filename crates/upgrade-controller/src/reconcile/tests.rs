@@ -12,6 +12,7 @@ use super::*;
 use crate::metrics::Metrics;
 use crate::node_config::{self, ConfigSeries, WatchedConfig};
 use crate::objects::BuildSettings;
+use crate::pacing::{Pacing, paced};
 use crate::summaries::Summaries;
 use crate::testing::{at, upgrade};
 
@@ -41,6 +42,7 @@ impl Fixture {
             metrics: Metrics::register(&mut Registry::default()),
             summaries: Summaries::new(cached.clone()),
             configs: ConfigSeries::new(cache([])),
+            pacing: Pacing::default(),
             upgrades: cached,
             node_ops: cache([]),
         };
@@ -156,6 +158,42 @@ async fn ineffective_patch_is_not_repeated_immediately() {
         (1, Next::After(RETRY)),
         "{writes:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_progress_of_large_node_op_waits() {
+    let upgrade = upgrade("image: v1");
+    let mut fixture = Fixture::with(std::slice::from_ref(&upgrade));
+    fixture.reconcile(&upgrade).await;
+    let entries: serde_json::Map<_, _> = (0..60)
+        .map(|number| (format!("node-{number}"), json!({"phase": "Completed"})))
+        .collect();
+    let running = json!({"phase": "Running", "nodeStatuses": entries});
+    fixture.change(NODE_OP, &json!({"status": running}));
+    // Returns the delay if the reconcile has been postponed.
+    let postponement = async |fixture: &Fixture, watched: &WatchedUpgrade| {
+        let before = fixture.server.requests().len();
+        let context = &fixture.context;
+        let run = Box::pin(reconcile(watched, context));
+        let next = paced(context, &watched.metadata, run).await.unwrap();
+        (fixture.server.requests().len() == before).then_some(next)
+    };
+    let mut watched = watched(&upgrade);
+    let quiet = Duration::from_secs(2);
+    assert_eq!(postponement(&fixture, &watched).await, None);
+    watched.metadata.resource_version = Some("after a status update".to_owned());
+    let postponed = postponement(&fixture, &watched).await;
+    assert_eq!(postponed, Some(Next::After(quiet)));
+
+    watched.metadata.generation = Some(2);
+    assert_eq!(postponement(&fixture, &watched).await, None, "an edit");
+    for finalizers in [json!(["of the nodeop-controller"]), json!([])] {
+        let node_op = json!({"metadata": {"name": "to-v2", "finalizers": finalizers}});
+        fixture.context.node_ops = cache([serde_json::from_value(node_op).unwrap()]);
+        assert_eq!(postponement(&fixture, &watched).await, None, "{finalizers}");
+    }
+    tokio::time::advance(quiet).await;
+    assert_eq!(postponement(&fixture, &watched).await, None);
 }
 
 /// Returns an upgrade whose name is also its UID. Without a creation time, names give the order.
