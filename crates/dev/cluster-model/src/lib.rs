@@ -30,6 +30,7 @@ mod catalog;
 mod commands;
 mod comparison;
 mod configuration;
+mod cost;
 mod disturbance;
 mod ending;
 mod guarantees;
@@ -57,6 +58,7 @@ pub use comparison::{
     BadImage, BusyEnd, BusyRun, Cluster, Comparison, Counterexample, DefectKind, Image, Morning,
     Release, Rollback, Verdict, busy, compare, unattended,
 };
+pub use cost::{Cost, LargeRun};
 pub use ending::{Ending, MachineEnding};
 pub use run::{Controllers, Process};
 pub use scenario::Scenario;

@@ -45,7 +45,10 @@ pub(crate) fn client(world: &Arc<Mutex<World>>, process: ProcessId) -> Client {
                 tokio::time::sleep(delay).await;
             }
             let (code, body) = match reply {
-                Reply::Json(code, json) => (code, UnsyncBoxBody::new(Full::from(json))),
+                Reply::Json(code, json) => {
+                    world.lock().sent_bytes += json.len();
+                    (code, UnsyncBoxBody::new(Full::from(json)))
+                }
                 Reply::Watch(events) => {
                     let frames = events.map(|line| Ok::<_, Infallible>(Frame::data(line)));
                     (200, StreamBody::new(frames).boxed_unsync())
@@ -467,6 +470,7 @@ impl World {
                     }
                     let object = render(&change.object, watch.metadata_only);
                     let line = format!("{{\"type\":\"{}\",\"object\":{object}}}\n", change.event);
+                    self.sent_bytes += line.len();
                     drop(watch.events.unbounded_send(line.into()));
                 }
                 watch.position += 1;

@@ -44,6 +44,8 @@ pub(crate) struct World {
     pub(crate) now: Seconds,
     pub(crate) store: Store,
     pub(crate) watches: Vec<Watch>,
+    /// The size of all responses and watch events that the controllers have got.
+    pub(crate) sent_bytes: usize,
     pub(crate) machines: BTreeMap<String, Machine>,
     /// What really happens in each Pod, by name. The API may show it later, or never.
     pub(crate) pods: BTreeMap<String, PodState>,
@@ -83,6 +85,7 @@ impl World {
             now: 0,
             store: Store::default(),
             watches: Vec::new(),
+            sent_bytes: 0,
             machines: BTreeMap::new(),
             pods: BTreeMap::new(),
             apps: Apps::default(),

@@ -161,7 +161,11 @@ impl World {
             return;
         }
         let role = self.machines[node].role;
-        let is_worker = |name: &String| self.machines[name].role == Role::Worker;
+        // The earlier nodes of a `LargeRun` are workers without a machine.
+        let is_worker = |name: &String| {
+            let machine = self.machines.get(name);
+            machine.is_none_or(|machine| machine.role == Role::Worker)
+        };
         let has_passed_worker = entries(&record.object).any(|(name, entry)| {
             is_worker(name) && entry["phase"] == "Completed" && entry["reason"] != "Skipped"
         });

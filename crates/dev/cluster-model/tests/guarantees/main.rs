@@ -4,6 +4,7 @@
 #![allow(clippy::panic, clippy::unwrap_used, reason = "a test")]
 
 mod controllers;
+mod cost;
 mod diagram;
 mod environment;
 mod exception;
