@@ -29,6 +29,7 @@ use operator_runtime::run::Runtime;
 use crate::args::ControllerArgs;
 use cluster::context::Context;
 use cluster::metrics::{Metrics, WatchedArtifact, export_artifacts};
+use cluster::polls::Polls;
 use reconcile::reconcile;
 
 /// Runs the controller until shutdown. It watches Pods and Jobs, and writes, only while this
@@ -52,6 +53,7 @@ pub async fn run(runtime: Runtime, args: ControllerArgs) -> anyhow::Result<()> {
         requests: runtime.requests.clone(),
         settings: args.settings,
         metrics,
+        polls: Polls::default(),
     });
     let pods = changes::<Pod>(&args.namespaces, &client);
     let jobs = changes::<Job>(&args.namespaces, &client);

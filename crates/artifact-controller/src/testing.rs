@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use crate::args::{Args, Settings};
 use crate::controller::cluster::context::Context;
 use crate::controller::cluster::metrics::Metrics;
+use crate::controller::cluster::polls::Polls;
 use crate::controller::reconcile::reconcile;
 
 /// The path of the artifact `shop/my`.
@@ -90,7 +91,7 @@ pub(crate) struct World {
     pub(crate) objects: Arc<Mutex<Objects>>,
     /// The Events that every list of Events returns.
     pub(crate) events: Arc<Mutex<Vec<Value>>>,
-    _server: ApiServer,
+    pub(crate) server: ApiServer,
     pub(crate) context: Context,
 }
 
@@ -120,11 +121,12 @@ impl World {
             requests: Requests::for_tests(client.clone(), timeout),
             settings: settings(),
             metrics: Metrics::register(&mut Registry::default()),
+            polls: Polls::default(),
         };
         Self {
             objects,
             events,
-            _server: server,
+            server,
             context,
         }
     }

@@ -4,3 +4,4 @@ pub(crate) mod act;
 pub(crate) mod context;
 pub(crate) mod metrics;
 pub(crate) mod observe;
+pub(crate) mod polls;

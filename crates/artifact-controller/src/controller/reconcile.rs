@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api_types::conditions::types;
 use api_types::osartifact::{BuildReason, OSArtifact, OSArtifactStatus};
-use kube::Resource as _;
+use kube::{Resource as _, ResourceExt as _};
 use operator_runtime::api::Result;
 use operator_runtime::reconcile::Next;
 use operator_runtime::stored::{self, Stored};
@@ -54,7 +54,10 @@ pub(crate) async fn reconcile(watched: &WatchedArtifact, context: &Context) -> R
         decision = decide(&observed, &context.settings);
     }
     let update = update_status(context, &artifact, &decision.status).await?;
-    Ok(requeue(decision.activity, update))
+    let uid = artifact.uid().unwrap_or_default();
+    Ok(requeue(decision.activity, update, |usual| {
+        context.polls.schedule(&uid, usual)
+    }))
 }
 
 /// Reads the whole OSArtifact. Returns `None` if there is nothing to build: it is being deleted, or
@@ -115,12 +118,18 @@ async fn update_status(
     Ok(StatusUpdate::Written)
 }
 
-fn requeue(activity: Activity, update: StatusUpdate) -> Next {
+/// `poll` returns the delay of a poll, given its usual interval.
+fn requeue(
+    activity: Activity,
+    update: StatusUpdate,
+    poll: impl FnOnce(Duration) -> Duration,
+) -> Next {
     match (update, activity) {
         (StatusUpdate::Conflict, _) => Next::After(AFTER_CONFLICT),
         // The next reconcile acts on what this one has recorded.
-        (StatusUpdate::Written, _) | (_, Activity::Waiting) => Next::After(WHILE_WAITING),
-        (_, Activity::Rejected) => Next::After(WHILE_REJECTED),
+        (StatusUpdate::Written, _) => Next::After(WHILE_WAITING),
+        (_, Activity::Waiting) => Next::After(poll(WHILE_WAITING)),
+        (_, Activity::Rejected) => Next::After(poll(WHILE_REJECTED)),
         (_, Activity::Running) => Next::After(WHILE_RUNNING),
         (_, Activity::HoldingPvc) => Next::After(WHILE_HOLDING_PVC),
         (_, Activity::Finished) => Next::OnChange,

@@ -3,6 +3,7 @@
 use operator_runtime::api::Requests;
 
 use super::metrics::Metrics;
+use super::polls::Polls;
 use crate::args::Settings;
 
 /// The state that all reconciles share.
@@ -12,4 +13,5 @@ pub(crate) struct Context {
     /// The flags that configure builds.
     pub(crate) settings: Settings,
     pub(crate) metrics: Metrics,
+    pub(crate) polls: Polls,
 }

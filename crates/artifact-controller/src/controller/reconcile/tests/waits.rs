@@ -106,3 +106,23 @@ async fn scheduled_pod_ignores_old_scheduling_failure() {
     assert!(message.starts_with("Waiting for the Pod"), "{message}");
     assert_eq!(world.published(), ["Normal BuildPending"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn waiting_builds_share_one_rate_of_requests() {
+    for (builds, seconds) in [(1, 5), (20, 8), (200, 80)] {
+        let world = World::new(ISO);
+        world.settle().await;
+        make_unschedulable(&world);
+        world.settle().await;
+        for other in 1..builds {
+            let other = format!("other-{other}");
+            world.context.polls.schedule(&other, WHILE_WAITING);
+        }
+        let before = world.server.requests().len();
+        let (_, next) = world.reconcile().await;
+        assert_eq!(next, Next::After(Duration::from_secs(seconds)));
+        let requests = u64::try_from(world.server.requests().len() - before).unwrap();
+        let per_minute = builds * requests * 60 / seconds;
+        assert!(per_minute <= 750, "{per_minute} for {builds} builds");
+    }
+}
