@@ -78,8 +78,8 @@ impl StatusPatch {
     /// patch is applied to it here too, and the API server sends back only the metadata.
     ///
     /// Both results differ if the CRD is older than the controller, because the API server then
-    /// drops the fields that it does not know. Strict validation makes it reject such a patch, which
-    /// is then sent again for a full response.
+    /// drops the fields that it does not know. Strict validation makes it reject such a patch,
+    /// which is then sent again for a full response.
     async fn send(&self, requests: &Requests, before: Option<Value>) -> Result<Value> {
         let client = &requests.clients.api;
         let params = PatchParams::apply(requests.manager);
