@@ -1,9 +1,8 @@
 //! Limits how often the owner of a large NodeOp follows its progress.
 //!
 //! The status of a NodeOp changes about ten times for each node. To copy one change, this
-//! controller reads all entries, and an upgrade stores them all again. So each reconcile is followed
-//! by a quiet period that grows with the number of entries, which keeps the bytes per second
-//! constant.
+//! controller reads all entries, and an upgrade stores them all again. So each reconcile is
+//! followed by a quiet period that grows with the number of entries.
 //!
 //! Only updates of a status have to wait. The period ends with any other change of the owner, of an
 //! upgrade or of a NodeOp, such as `spec.paused`, a retry or a deletion. That includes the end of a
@@ -37,7 +36,7 @@ pub(crate) struct Pacing {
 #[derive(Clone, Copy, Debug)]
 struct QuietPeriod {
     end: Instant,
-    /// The result of [`edits`] before the last reconcile.
+    /// The result of [`hash_edits`] before the last reconcile.
     edits: u64,
 }
 
@@ -58,11 +57,18 @@ pub(crate) async fn paced(
 ) -> Result<Next> {
     let pacing = &context.pacing;
     let uid = uid(owner);
-    let edits = edits(context, owner);
+    let upgrades = context.upgrades.state();
+    let node_ops = context.node_ops.state();
+    // Lazy, because most owners are small and never need it.
+    let edits = || {
+        let upgrades = upgrades.iter().map(|upgrade| &upgrade.metadata);
+        let node_ops = node_ops.iter().map(|node_op| &node_op.metadata);
+        hash_edits(upgrades.chain(node_ops).chain([owner]))
+    };
     let period = pacing.periods.lock().get(&uid).copied();
     if let Some(period) = period
-        && period.edits == edits
         && Instant::now() < period.end
+        && period.edits == edits()
     {
         return Ok(Next::After(period.end - Instant::now()));
     }
@@ -75,23 +81,22 @@ pub(crate) async fn paced(
         Ok(Next::After(delay)) => quiet.min(delay),
         Err(_) => Duration::ZERO,
     };
-    let end = Instant::now() + quiet;
+    let now = Instant::now();
     let mut periods = pacing.periods.lock();
-    periods.insert(uid, QuietPeriod { end, edits });
-    periods.retain(|_, period| Instant::now() < period.end);
+    periods.retain(|other, period| *other != uid && now < period.end);
+    if !quiet.is_zero() {
+        let period = QuietPeriod {
+            end: now + quiet,
+            edits: edits(),
+        };
+        periods.insert(uid, period);
+    }
     next
 }
 
-/// Returns a hash that changes with every change of the owner, of an upgrade or of a NodeOp, except
-/// for updates of their statuses.
-fn edits(context: &Context, owner: &ObjectMeta) -> u64 {
-    let upgrades = context.upgrades.state();
-    let node_ops = context.node_ops.state();
-    upgrades
-        .iter()
-        .map(|upgrade| &upgrade.metadata)
-        .chain(node_ops.iter().map(|node_op| &node_op.metadata))
-        .chain([owner])
+/// Returns a hash that changes with every change of these objects, except for status updates.
+fn hash_edits<'a>(objects: impl Iterator<Item = &'a ObjectMeta>) -> u64 {
+    objects
         .map(|object| {
             BuildHasherDefault::<DefaultHasher>::new().hash_one((
                 &object.uid,
