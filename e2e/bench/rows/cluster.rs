@@ -2,8 +2,9 @@
 
 use anyhow::ensure;
 use api_types::conditions::Reason;
-use api_types::names::CONTROL_PLANE_LABELS;
+use api_types::names::{CONTROL_PLANE_LABELS, LABEL_HEALTH_CHECKS, VALUE_TRUE};
 use api_types::{NodeOp, NodeOpUpgrade};
+use k8s_openapi::api::rbac::v1::ClusterRole;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -74,6 +75,13 @@ pub(super) async fn control_plane(bench: &Bench<'_>) -> Measured {
 
 pub(super) async fn health(bench: &Bench<'_>) -> Measured {
     let fixture = bench.fixture;
+    let role = json!({
+        "metadata": {"name": "health-checks", "labels": {LABEL_HEALTH_CHECKS: VALUE_TRUE}},
+        "rules": [{"apiGroups": [""], "resources": ["nodes", "pods"], "verbs": ["get", "list"]}],
+    });
+    fixture
+        .create_all::<ClusterRole>([role].into_iter())
+        .await?;
     prepare(bench).await?;
     let last = worker_name(fixture.size.nodes - 1);
     let spec = json!({"command": ["true"], "healthChecks": [

@@ -73,7 +73,7 @@ async fn update(bench: &Bench<'_>, feature: &str, flags: &str) -> Measured {
     fixture
         .create::<NodeOpUpgrade>(json!({"image": image()}))
         .await?;
-    let completed = json!({"status": {"phase": "Completed"}});
+    let completed = json!({"status": {"phase": "Completed", "observedGeneration": 1}});
     fixture
         .patch::<NodeOpUpgrade>(&operation(), completed)
         .await?;
