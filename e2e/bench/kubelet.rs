@@ -225,7 +225,7 @@ fn status(pod: &Pod, stage: Stage<'_>) -> Value {
     let id = format!("containerd://{0}{0}", pod.uid().unwrap_or_default()).replace('-', "");
     let describe = |container: &Container, stage: Stage<'_>| {
         let image = container.image.as_deref().unwrap_or_default();
-        let (state, restarts) = match stage {
+        let (container_state, restarts) = match stage {
             Stage::Running { restarts } => (json!({"running": {"startedAt": now}}), restarts),
             Stage::Ended(result) => {
                 let (Ok(message) | Err(message)) = result;
@@ -236,7 +236,7 @@ fn status(pod: &Pod, stage: Stage<'_>) -> Value {
         };
         let is_running = matches!(stage, Stage::Running { .. });
         json!({
-            "name": container.name, "containerID": id, "image": image, "state": state,
+            "name": container.name, "containerID": id, "image": image, "state": container_state,
             "imageID": format!("{}@{DIGEST}", ImageReference::new(image).repository()),
             "ready": is_running, "started": is_running, "restartCount": restarts,
         })

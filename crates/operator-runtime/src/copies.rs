@@ -39,7 +39,7 @@ impl Key {
 }
 
 /// One version of an object, as the API server has stored it.
-pub(crate) struct Version {
+pub(crate) struct Snapshot {
     key: Key,
     uid: String,
     resource_version: String,
@@ -47,7 +47,7 @@ pub(crate) struct Version {
     pub(crate) json: String,
 }
 
-impl Version {
+impl Snapshot {
     /// Returns `true` if this metadata belongs to the same version of the same object.
     pub(crate) fn matches(&self, metadata: &ObjectMeta) -> bool {
         metadata.uid.as_ref() == Some(&self.uid)
@@ -57,10 +57,10 @@ impl Version {
 
 /// The copies of one process, oldest first. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Copies(Arc<Mutex<VecDeque<Arc<Version>>>>);
+pub(crate) struct Copies(Arc<Mutex<VecDeque<Arc<Snapshot>>>>);
 
 impl Copies {
-    pub(crate) fn get(&self, key: &Key) -> Option<Arc<Version>> {
+    pub(crate) fn get(&self, key: &Key) -> Option<Arc<Snapshot>> {
         self.0.lock().iter().find(|copy| copy.key == *key).cloned()
     }
 
@@ -79,7 +79,7 @@ impl Copies {
             && let Some(resource_version) = field("resourceVersion")
         {
             json.shrink_to_fit();
-            copies.push_back(Arc::new(Version {
+            copies.push_back(Arc::new(Snapshot {
                 key,
                 uid,
                 resource_version,

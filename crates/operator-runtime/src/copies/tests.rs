@@ -53,7 +53,7 @@ impl Fixture {
     /// The API server does not know the field `status.ready`, as with a CRD of an older version.
     fn new(bytes: usize) -> Self {
         let objects = Arc::new(Mutex::new(Objects::from([(PATH, object("1", bytes))])));
-        let served = Arc::clone(&objects);
+        let stored_objects = Arc::clone(&objects);
         let server = ApiServer::start(move |call| {
             let mut call = call.clone();
             let is_strict = call.parameter("fieldValidation").as_deref() == Some("Strict");
@@ -61,7 +61,7 @@ impl Fixture {
             if status.and_then(|status| status.remove("ready")).is_some() && is_strict {
                 return Reply::rejection(422, "Invalid");
             }
-            served.lock().unwrap().serve(&call).into()
+            stored_objects.lock().unwrap().serve(&call).into()
         });
         let requests = Requests::for_tests(server.client(), Duration::from_secs(5));
         Self {
