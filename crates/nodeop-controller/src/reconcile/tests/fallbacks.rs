@@ -470,7 +470,7 @@ mod configuration {
             let waiting = message(&world, "a");
             for part in [
                 "until 2027-",
-                "its gateway or its restore",
+                "has not restored its configuration yet",
                 "The Job failed",
             ] {
                 assert!(waiting.contains(part), "{waiting}");
@@ -623,10 +623,11 @@ mod configuration {
             run_for(&mut world, 30).await;
             assert!(world.claim_and_cordon("a").0);
             let summary = world.status().message.unwrap();
-            assert!(
-                summary.contains("UTC. The node may be waiting"),
-                "{summary}"
-            );
+            let wait = match step {
+                NodeStep::Running => "UTC. The node has not restored its configuration yet.",
+                _ => "UTC. The node is still checking its boot and its network.",
+            };
+            assert!(summary.contains(wait), "{summary}");
             world.end_pods("-resolve", 0, "Done.");
             world.reconcile().await.unwrap();
             assert_eq!(world.claim_and_cordon("a"), (false, false));
