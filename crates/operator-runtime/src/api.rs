@@ -1,5 +1,6 @@
 //! Requests to the API server. Each has a deadline, and only the leader writes.
 
+mod lists;
 mod publish;
 mod status;
 
@@ -7,14 +8,11 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::Stream;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::jiff::Timestamp;
 use k8s_openapi::{ClusterResourceScope, NamespaceResourceScope};
-use kube::api::{
-    DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Preconditions,
-};
+use kube::api::{DeleteParams, GetParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::Request;
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::Serialize;
@@ -199,56 +197,6 @@ impl Requests {
         let api = Api::namespaced(self.clients.api.clone(), namespace);
         let action = format!("get {} {namespace}/{name}", K::kind(&()).to_lowercase());
         self.read(&action, untrusted::get(&api, name)).await
-    }
-
-    /// Lists the matching objects of the whole cluster, or the first `params.limit` of them.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`read`](Self::read).
-    pub async fn list<K: Untrusted<DynamicType = ()>>(
-        &self,
-        params: &ListParams,
-    ) -> Result<Vec<K>> {
-        let api = Api::all(self.clients.api.clone());
-        let action = format!("list {}", K::plural(&()));
-        self.read(&action, untrusted::list(&api, params)).await
-    }
-
-    /// Lists the matching objects of a namespace, or the first `params.limit` of them.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`read`](Self::read).
-    pub async fn list_in<K: Namespaced + Untrusted>(
-        &self,
-        namespace: &str,
-        params: &ListParams,
-    ) -> Result<Vec<K>> {
-        let api = Api::namespaced(self.clients.api.clone(), namespace);
-        let action = format!("list {} in namespace {namespace}", K::plural(&()));
-        self.read(&action, untrusted::list(&api, params)).await
-    }
-
-    /// Yields the matching objects of the whole cluster one at a time, for lists that are too long
-    /// to hold in memory. Consume it inside [`read`](Self::read), which adds the deadline.
-    pub fn stream<K: Untrusted<DynamicType = ()>>(
-        &self,
-        params: &ListParams,
-    ) -> impl Stream<Item = kube::Result<K>> + Send + use<K> {
-        untrusted::stream(&Api::all(self.clients.api.clone()), params)
-    }
-
-    /// Like [`stream`](Self::stream), in one namespace.
-    pub fn stream_in<K: Namespaced + Untrusted>(
-        &self,
-        namespace: &str,
-        params: &ListParams,
-    ) -> impl Stream<Item = kube::Result<K>> + Send + use<K> {
-        untrusted::stream(
-            &Api::namespaced(self.clients.api.clone(), namespace),
-            params,
-        )
     }
 
     /// Returns the version of the API server, such as `v1.34.3`.

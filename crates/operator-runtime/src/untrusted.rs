@@ -53,7 +53,7 @@ pub(crate) use decode::{UNREADABLE_OBJECTS, decode};
 pub use fields::Fields;
 pub use kinds::{METADATA, PodMounts};
 pub use response::RawList;
-pub(crate) use response::{RawEvent, RawWatch};
+pub(crate) use response::{PAGE_SIZE, RawEvent, RawWatch};
 
 /// What the methods of [`kube::core::Request`] return.
 pub type RequestResult = Result<http::Request<Vec<u8>>, kube::core::request::Error>;

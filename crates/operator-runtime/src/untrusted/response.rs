@@ -16,7 +16,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::sync::Semaphore;
 
 /// Objects per page unless the caller sets a limit, as in client-go.
-const PAGE_SIZE: u32 = 500;
+pub(crate) const PAGE_SIZE: u32 = 500;
 /// Longest JSON value. An object has at most 3 MiB, and escaping can make it six times as long.
 const MAX_VALUE_BYTES: usize = 32 << 20;
 /// Size from which a value counts as large. Also the most that is read beyond the end of a value.
