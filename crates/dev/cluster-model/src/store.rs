@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
+use fake_apiserver::matches_selector;
 use serde_json::{Value, json};
 
 use crate::time::Seconds;
@@ -229,26 +230,7 @@ impl Filter {
         };
         let namespace = self.namespace.as_deref();
         namespace.is_none_or(|namespace| object["metadata"]["namespace"] == namespace)
-            && selects(&self.labels, |key| object.label(key))
-            && selects(&self.fields, field)
+            && matches_selector(&self.labels, |key| object.label(key))
+            && matches_selector(&self.fields, field)
     }
-}
-
-/// Evaluates an equality-based selector.
-fn selects<'a>(selector: &str, value_of: impl Fn(&str) -> Option<&'a str>) -> bool {
-    assert!(!selector.contains('('), "unsupported selector {selector}");
-    selector
-        .split(',')
-        .filter(|term| !term.is_empty())
-        .all(|term| {
-            if let Some((key, value)) = term.split_once("!=") {
-                value_of(key) != Some(value)
-            } else if let Some((key, value)) = term.split_once('=') {
-                value_of(key) == Some(value.trim_start_matches('='))
-            } else if let Some(key) = term.strip_prefix('!') {
-                value_of(key).is_none()
-            } else {
-                value_of(term).is_some()
-            }
-        })
 }

@@ -30,5 +30,6 @@ pub use cache::cache;
 pub use call::Call;
 pub use json_patch::merge;
 pub use objects::Objects;
+pub use selector::matches_selector;
 pub use server::{ApiServer, Reply};
 pub use user_input::{hostile, places};
