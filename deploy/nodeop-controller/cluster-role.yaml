@@ -55,8 +55,8 @@ rules:
   verbs: [list]
 - apiGroups: [""]
   # Shows on which nodes a Pod with volumes can start.
-  resources: [persistentvolumes]
-  verbs: [list]
+  resources: [persistentvolumeclaims, persistentvolumes]
+  verbs: [get]
 - apiGroups: [apps]
   # Shows whether a workload still asks for the Pods that a node waits for.
   resources: [daemonsets, deployments, replicasets, statefulsets]

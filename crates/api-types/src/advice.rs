@@ -14,6 +14,9 @@ use crate::nodeop::{
     FallbackPhase, NextStep, NodeReason, NodeState, NodeStatus, NodeStep, RebootStatus,
 };
 
+/// The next step for a drain that can never finish, also in a preview.
+pub const ALLOW_DRAIN: &str = "Relax that PDB or option, add a replica, or delete the Pod.";
+
 /// The next step after a rollback that has not helped. The previous image takes back only the files
 /// that Kairos has copied from the failed one.
 const CHECK_PERSISTENT_FILES: &str = "If the failed image is the cause, look for what its \
@@ -42,9 +45,7 @@ pub fn for_failure(
         (_, NodeReason::VerifyFailed) if purpose.is_rollback() => CHECK_PERSISTENT_FILES,
         (_, NodeReason::VerifyFailed) => "Repair the node or roll back the change.",
         (_, NodeReason::NewTaintOrLostDevice) => "If the OS is the cause, fix spec.image.",
-        (_, NodeReason::DrainForbidden) => {
-            "Relax that PDB or option, add a replica, or delete the Pod."
-        }
+        (_, NodeReason::DrainForbidden) => ALLOW_DRAIN,
         (_, NodeReason::DrainTimedOut) => "Unblock the Pods, or raise drainOptions.timeoutSeconds.",
         // One step later, the Job may exist although the status does not show it yet.
         (_, NodeReason::NodeReplaced) if entry.step == Some(NodeStep::Draining) => {

@@ -3,6 +3,8 @@
 //! This module may depend on `metrics`, `objects`, `state` and `health`.
 
 pub(crate) mod drain_memory_limit;
+pub(crate) mod hints;
+pub(crate) mod listings;
 pub(crate) mod memory;
 
 use std::cmp::Reverse;
@@ -11,20 +13,24 @@ use std::sync::Arc;
 
 use api_types::NodeExt as _;
 use api_types::nodeop::NodeOp;
-use futures::{TryStreamExt as _, future};
+use futures::FutureExt as _;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::api::storage::v1::VolumeAttachment;
 use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt as _};
-use operator_runtime::api::{ErrorKind, Requests, Result};
+use operator_runtime::api::{ErrorKind, Namespaced, Requests, Result};
 use operator_runtime::owners::is_controlled_by;
-use operator_runtime::untrusted;
+use operator_runtime::untrusted::Untrusted;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 
 use crate::context::drain_memory_limit::DrainMemory;
+use crate::context::hints::Hints;
+use crate::context::listings::Listings;
 use crate::context::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
 use crate::health::HealthChecks;
 use crate::metrics::Metrics;
@@ -32,6 +38,8 @@ use crate::objects::BuildSettings;
 
 /// The namespace whose UID identifies the cluster. It exists as long as the cluster.
 const CLUSTER_NAMESPACE: &str = "kube-system";
+/// Maximum number of objects that one decision reads by name at the same time.
+pub(crate) const READS_IN_FLIGHT: usize = 8;
 
 /// A NodeOp of which only the metadata was read.
 pub(crate) type WatchedNodeOp = PartialObjectMeta<NodeOp>;
@@ -74,6 +82,11 @@ pub(crate) struct Context {
     pub heartbeats: Heartbeats,
     /// Memory for the Pods and PDBs that drains read.
     pub drain_memory: DrainMemory,
+    /// The latest lists of PDBs.
+    pub pdbs: Listings<PodDisruptionBudget>,
+    /// The latest list of VolumeAttachments.
+    pub attachments: Listings<VolumeAttachment>,
+    pub hints: Hints,
     /// The nodes whose evictions have to wait.
     pub eviction_throttles: EvictionThrottles,
     /// Held from the check that a node's PDBs are not busy until its claim, which makes them busy.
@@ -112,29 +125,36 @@ impl Context {
         pods
     }
 
-    /// Lists objects in all namespaces.
-    pub(crate) async fn list<K>(&self, params: &ListParams) -> Result<Vec<K>>
-    where
-        K: untrusted::Untrusted<DynamicType = ()>,
-    {
-        self.list_filtered(params, |object| Ok(Some(object))).await
-    }
-
-    /// Like [`list`](Self::list), but holds only what `keep` returns for each object.
-    pub(crate) async fn list_filtered<K>(
+    /// Calls `visit` with each matching object in all namespaces, and holds none of them.
+    pub(crate) async fn for_each<K: Untrusted<DynamicType = ()>>(
         &self,
         params: &ListParams,
-        mut keep: impl FnMut(K) -> kube::Result<Option<K>>,
-    ) -> Result<Vec<K>>
-    where
-        K: untrusted::Untrusted<DynamicType = ()>,
-    {
+        visit: impl FnMut(K) -> kube::Result<()>,
+    ) -> Result<()> {
         let action = format!("list {}", K::plural(&()));
-        let kept = self
-            .requests
-            .stream(params)
-            .try_filter_map(|object| future::ready(keep(object)));
-        self.requests.read(&action, kept.try_collect()).await
+        let objects = self.requests.stream(params);
+        self.requests.read_pages(&action, objects, visit).await
+    }
+
+    /// Like [`for_each`](Self::for_each), in one namespace.
+    pub(crate) async fn for_each_in<K: Namespaced + Untrusted>(
+        &self,
+        namespace: &str,
+        params: &ListParams,
+        visit: impl FnMut(K) -> kube::Result<()>,
+    ) -> Result<()> {
+        let action = format!("list {}", K::plural(&()));
+        let objects = self.requests.stream_in(namespace, params);
+        self.requests.read_pages(&action, objects, visit).await
+    }
+
+    /// Gives several requests the timeout of one, for when a tenant chooses their number.
+    pub(crate) async fn in_one_timeout<T>(
+        &self,
+        action: &str,
+        requests: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        self.requests.read(action, requests.map(Ok)).await?
     }
 
     /// Returns the version of the API server if the control plane has no Nodes that report theirs,

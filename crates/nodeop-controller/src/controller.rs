@@ -26,6 +26,8 @@ use tokio::sync::OnceCell;
 
 use crate::args::Args;
 use crate::context::drain_memory_limit::DrainMemory;
+use crate::context::hints::Hints;
+use crate::context::listings::Listings;
 use crate::context::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
 use crate::context::{Caches, Context, WatchedNodeOp};
 use crate::health::HealthChecks;
@@ -137,6 +139,9 @@ fn new_context(requests: Requests, caches: Caches, metrics: Metrics, args: Args)
         heartbeats: Heartbeats::default(),
         eviction_throttles: EvictionThrottles::default(),
         drain_memory: DrainMemory::default(),
+        pdbs: Listings::default(),
+        attachments: Listings::default(),
+        hints: Hints::default(),
         pdb_lock: tokio::sync::Mutex::default(),
         cluster: OnceCell::new(),
     }

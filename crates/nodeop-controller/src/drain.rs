@@ -1,6 +1,6 @@
 //! Drains a node. Each reconcile repeats these stages until no Pod has to leave:
 //!
-//! 1. `read` gets the node's Pods, and the `facts` about their PDBs, volumes and replicas.
+//! 1. `read` gets the node's Pods, and the `facts` about their PDBs, `volumes` and replicas.
 //!    `needs` finds the Pods whose replacement would lack something, such as their data.
 //! 2. `rules` gives each Pod its rule. **Start there** to learn what happens to a Pod.
 //! 3. `choose` groups the Pods by the action of their rule, and `plan` holds the result.
@@ -15,6 +15,7 @@ mod evict;
 mod facts;
 mod last_ready;
 mod local_data;
+mod lookups;
 mod losses;
 mod lost_volumes;
 mod needs;
@@ -23,13 +24,15 @@ mod plan;
 mod pod;
 mod read;
 mod rules;
+mod volumes;
 mod webhooks;
 
 pub(crate) use choose::KeptPods;
 pub(crate) use evict::{Drain, Waves};
+pub(crate) use lookups::Lookups;
 pub(crate) use lost_volumes::report_lost_volumes;
-pub(crate) use plan::{DrainPlan, plan};
-pub(crate) use read::has_unused_volumes;
+pub(crate) use plan::{DrainPlan, confirm, plan, plan_with};
+pub(crate) use volumes::has_unused_volumes;
 
 #[cfg(test)]
 mod tests;

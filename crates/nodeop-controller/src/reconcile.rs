@@ -22,12 +22,13 @@ use k8s_openapi::jiff::SignedDuration;
 use kube::core::Selector;
 use operator_runtime::api::Result;
 use operator_runtime::reconcile::Next;
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::OnceCell;
 
 use self::nodes::{Acted, Entries, Errors};
 use self::store::{AfterPass, CONFLICT};
 use crate::annotations::claims::Owner;
 use crate::cleanup;
+use crate::context::listings::Pass;
 use crate::context::{Context, WatchedNodeOp};
 use crate::node::recheck;
 use crate::observe::admission::explain_error;
@@ -159,8 +160,7 @@ async fn observe<'a>(
             leads_for: SignedDuration::try_from(context.leads_since.elapsed()).unwrap_or_default(),
             outages: context.outages.past(),
         },
-        pdbs: Mutex::default(),
-        volumes: OnceCell::new(),
+        pass: Pass::start(),
         webhook_services: OnceCell::new(),
         pod_events: OnceCell::new(),
         missing_replicas: OnceCell::new(),

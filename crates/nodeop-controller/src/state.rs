@@ -7,6 +7,7 @@ pub(crate) mod blocker;
 pub(crate) mod entry;
 pub(crate) mod explanation;
 pub(crate) mod image;
+pub(crate) mod label_query;
 pub(crate) mod observed;
 pub(crate) mod placement;
 pub(crate) mod reason;

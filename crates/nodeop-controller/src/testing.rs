@@ -23,6 +23,8 @@ use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep};
 
 use crate::context::drain_memory_limit::DrainMemory;
+use crate::context::hints::Hints;
+use crate::context::listings::Listings;
 use crate::context::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
 use crate::context::{Caches, Context, WatchedNodeOp};
 use crate::health::HealthChecks;
@@ -152,6 +154,9 @@ pub(crate) fn context(requests: Requests, caches: Caches) -> Context {
         heartbeats: Heartbeats::default(),
         eviction_throttles: EvictionThrottles::default(),
         drain_memory: DrainMemory::default(),
+        pdbs: Listings::default(),
+        attachments: Listings::default(),
+        hints: Hints::default(),
         pdb_lock: tokio::sync::Mutex::default(),
         cluster: OnceCell::new(),
     }

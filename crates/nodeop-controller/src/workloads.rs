@@ -16,7 +16,7 @@
 //! 4. Store that state, and carry out the action. If other nodes have broken Pods, the step
 //!    returns them as suspects, which the pass then fails with `fail_nodes`.
 //!
-//! A count of all workloads lists every namespace that has one. So a wait first counts only the
+//! A count reads the `owners` of its workloads, to `visit` their Pods. A wait first counts only the
 //! workload that it was waiting for, which takes two requests. If `Wait::next` then says to keep
 //! waiting, that is the result. Any other result is discarded, and all workloads are counted.
 //!
@@ -40,6 +40,7 @@ pub(crate) mod fail_nodes;
 pub(crate) mod healed_nodes;
 pub(crate) mod inventory;
 mod log;
+pub(crate) mod owners;
 pub(crate) mod pdb_lock;
 pub(crate) mod pods;
 pub(crate) mod read;
@@ -52,4 +53,5 @@ pub(crate) mod taints_and_devices;
 mod testing;
 mod timer;
 mod unready;
+pub(crate) mod visit;
 pub(crate) mod workload;

@@ -5,10 +5,8 @@
 //! its objects do not fit, it drops them and queues for the only large one. So the Pods of one
 //! tenant delay only the nodes that are also unusually large.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -20,8 +18,6 @@ pub(crate) const SMALL_RESERVATIONS: usize = 8;
 /// Enough for the default maximum of 110 Pods per node, with their PDBs.
 const SMALL_BYTES: usize = 3 << 20;
 const LARGE_BYTES: usize = 32 << 20;
-/// Limit of the PDBs that the nodes of one pass share.
-const PDB_CACHE_BYTES: usize = 2 << 20;
 
 /// The size of a [`Reservation`].
 #[derive(Clone, Copy, Debug)]
@@ -94,54 +90,6 @@ impl Reservation {
     /// Returns `true` if an object did not fit.
     pub(crate) fn is_exceeded(&self) -> bool {
         self.used_bytes > self.max_bytes
-    }
-}
-
-/// The PodDisruptionBudgets that the drains of one pass share, to save a list for each node.
-#[derive(Debug, Default)]
-pub(crate) struct PdbCache {
-    /// The namespaces that have been listed, with all their PDBs.
-    namespaces: BTreeMap<String, Vec<PodDisruptionBudget>>,
-    used_bytes: usize,
-}
-
-impl PdbCache {
-    /// Returns all PDBs of a namespace, if they are cached.
-    pub(crate) fn get(&self, namespace: &str) -> Option<&[PodDisruptionBudget]> {
-        self.namespaces.get(namespace).map(Vec::as_slice)
-    }
-
-    /// Returns an empty cache that collects the result of one list of these namespaces, limited to
-    /// the room that `self` has left. Pass it to [`merge`](Self::merge) once the list is complete,
-    /// so that a partial list is never used.
-    pub(crate) fn for_list(&self, namespaces: &BTreeSet<String>) -> Self {
-        Self {
-            namespaces: namespaces
-                .iter()
-                .map(|name| (name.clone(), Vec::new()))
-                .collect(),
-            used_bytes: self.used_bytes,
-        }
-    }
-
-    /// Adds a PDB. If it does not fit, its namespace is no longer cached.
-    pub(crate) fn insert(&mut self, pdb: &PodDisruptionBudget) {
-        let namespace = pdb.namespace().unwrap_or_default();
-        let Some(pdbs) = self.namespaces.get_mut(&namespace) else {
-            return;
-        };
-        self.used_bytes += estimate_bytes(pdb);
-        pdbs.push(pdb.clone());
-        if self.used_bytes > PDB_CACHE_BYTES {
-            self.used_bytes -= pdbs.iter().map(estimate_bytes).sum::<usize>();
-            self.namespaces.remove(&namespace);
-        }
-    }
-
-    /// Adds the result of a list that started with [`for_list`](Self::for_list).
-    pub(crate) fn merge(&mut self, mut listed: Self) {
-        self.namespaces.append(&mut listed.namespaces);
-        self.used_bytes = listed.used_bytes;
     }
 }
 

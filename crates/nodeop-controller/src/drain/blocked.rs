@@ -15,7 +15,7 @@ use super::pod::pvc_names;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::stall::{self, STALL_THRESHOLD};
 use crate::workloads::counts::PodCounts;
-use crate::workloads::read::count_matching;
+use crate::workloads::read::count_together;
 use crate::workloads::shortfall::{self, Shortfall};
 use crate::workloads::workload::Workload;
 
@@ -96,22 +96,19 @@ impl DrainPlan {
         // The awaited Pod need not share both the PDB and the workload of the denied Pod. A
         // database's primary waits for a replica that has another PDB, and a Ceph monitor waits for
         // a Pod of another Deployment.
-        let workloads: BTreeSet<Workload> = denied().filter_map(Workload::for_pod).collect();
         let namespaces: BTreeSet<String> = self
             .pdbs
             .iter()
             .filter_map(ResourceExt::namespace)
             .collect();
-        let is_awaited = |workload: &Workload, pod: &Pod| {
-            workloads.contains(workload) || self.pdbs.iter().any(|pdb| pdb::selects(pdb, pod))
-        };
-        for namespace in &namespaces {
-            let pods = count_matching(reconcile, node, namespace, is_awaited).await?;
-            if may_become_ready_soon(reconcile, entry, &pods) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let workloads: BTreeSet<Workload> = denied()
+            .filter_map(Workload::for_pod)
+            .filter(|workload| namespaces.contains(&workload.namespace))
+            .collect();
+        let lists = pdb::pod_lists(&self.pdbs);
+        let has_pdb = |pod: &Pod| self.pdbs.iter().any(|pdb| pdb::selects(pdb, pod));
+        let pods = count_together(reconcile, node, &workloads, lists, has_pdb).await?;
+        Ok(may_become_ready_soon(reconcile, entry, &pods))
     }
 }
 

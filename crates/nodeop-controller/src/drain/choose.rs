@@ -127,12 +127,14 @@ impl PodChoice {
     }
 
     /// Returns what would block the drain permanently, if something does.
-    pub(super) fn permanent_blocker(&self) -> Option<(NodeReason, String)> {
+    pub(super) fn permanent_blocker(&self) -> Option<String> {
         if !self.forbidden.is_empty() {
-            let message = format!("the drain may not evict {}", describe_pods(&self.forbidden));
-            Some((NodeReason::DrainForbidden, message))
+            Some(format!(
+                "the drain may not evict {}",
+                describe_pods(&self.forbidden)
+            ))
         } else if !self.always_denied.is_empty() {
-            Some((NodeReason::DrainBlocked, describe_pods(&self.always_denied)))
+            Some(describe_pods(&self.always_denied))
         } else {
             None
         }

@@ -318,6 +318,10 @@ impl DrainPlan {
         {
             context.eviction_throttles.throttle(node, delay);
         }
+        // The PDB that has denied the eviction may be newer than the index.
+        if may_be_denied_by_pdb(&error) && pdb::covering(&self.pdbs, pod).is_empty() {
+            context.pdbs.forget(&pod.namespace().unwrap_or_default());
+        }
         let mut left = not_evicted(pod, &error, &self.pdbs);
         // Longhorn lifts its PDB only when no volume is attached to the node.
         if let Some(kept) = self.choice.with_pvcs.first()

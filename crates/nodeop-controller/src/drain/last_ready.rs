@@ -10,16 +10,16 @@ use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::Result;
 
 use super::facts::{Constraints, Mobility, Target};
-use super::pod::pvc_names;
+use super::lookups::Lookups;
 use super::rules::Group;
-use super::{pdb, read};
+use super::{pdb, volumes};
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::warning;
 use crate::state::explanation::Explanation;
 use crate::state::observed::name;
 use crate::state::stall;
-use crate::workloads::read::{count_pods, desired};
+use crate::workloads::read::count_pods;
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::Workload;
 use crate::workloads::{replacements, shortfall};
@@ -100,30 +100,22 @@ impl LastReady {
     }
 }
 
-/// Finds the Pods of the `replicated` workloads that have to wait.
+/// Finds the Pods that have to wait. The `candidates` are [`replicated`] and [`unprotected`].
 pub(super) async fn find(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     node: &Node,
     entry: &NodeStatus,
     target: &Target<'_>,
     pods: &[Pod],
-    constraints: &Constraints,
-    replicated: BTreeSet<Workload>,
+    candidates: BTreeSet<Workload>,
 ) -> Result<LastReady> {
-    let mut candidates = &replicated & &unprotected(pods, constraints, target);
-    let is_candidate = |pod: &Pod| {
-        Workload::for_long_running_pod(pod).is_some_and(|workload| candidates.contains(&workload))
-    };
-    if pods
-        .iter()
-        .any(|pod| is_candidate(pod) && pvc_names(pod).next().is_some())
-    {
-        // If the replicas share an exclusive volume, no replacement can start elsewhere while the
-        // last Pod holds that volume, so the Pod must not wait.
-        let sharing =
-            read::sharing_exclusive_volume(reconcile, target.node, pods, &candidates).await?;
-        candidates = &candidates - &sharing;
-    }
+    // If the replicas share an exclusive volume, no replacement can start elsewhere while the last
+    // Pod holds that volume, so the Pod must not wait.
+    let sharing =
+        volumes::sharing_exclusive_volume(reconcile, lookups, target.node, pods, &candidates)
+            .await?;
+    let candidates = &candidates - &sharing;
 
     let is_stalled = stall::is_still_stalled(entry, &reconcile.nodes, reconcile.now);
     let is_node_expected = target
@@ -136,7 +128,8 @@ pub(super) async fn find(
 
     let record = RecordedWorkloads::from_node(node).only(&candidates);
     let mut last = LastReady::default();
-    for (workload, pods) in count_pods(reconcile, target.node, &record).await? {
+    let owners = &mut lookups.owners;
+    for (workload, pods) in count_pods(reconcile, owners, target.node, &record).await? {
         let Some(survivor) = pods.survivor.as_ref().filter(|survivor| survivor.is_here) else {
             continue;
         };
@@ -165,7 +158,7 @@ pub(super) async fn find(
         }
         let stays = if is_worth_waiting || awaits_rollout {
             // A workload that was scaled down to one replica starts no replacement.
-            let desired = desired(reconcile.context, &workload).await?;
+            let desired = owners.desired(reconcile.context, &workload).await?;
             desired.may_have_several_replicas()
         } else {
             // If Kubernetes has not replaced the other Pods, it will not replace this one either.
@@ -204,7 +197,11 @@ fn explain_stuck_rollout(workload: &Workload, last: &str, unready: Option<String
 }
 
 /// Returns the workloads whose Ready Pods can move, and that no PDB protects on this node.
-fn unprotected(pods: &[Pod], constraints: &Constraints, target: &Target<'_>) -> BTreeSet<Workload> {
+pub(super) fn unprotected(
+    pods: &[Pod],
+    constraints: &Constraints,
+    target: &Target<'_>,
+) -> BTreeSet<Workload> {
     let workloads_where = |matches: &dyn Fn(&Pod, Group) -> bool| -> BTreeSet<Workload> {
         pods.iter()
             .filter(|pod| pod.is_available())

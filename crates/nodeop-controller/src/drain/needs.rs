@@ -12,7 +12,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use api_types::PodExt as _;
-use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{HostPathVolumeSource, Pod, PodSpec, Volume};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
@@ -23,16 +22,20 @@ use super::local_data::{
     empty_dirs, is_device, is_place_for_data, is_writable, may_hold_data, possible_data_dirs,
     safe_to_evict,
 };
+use super::lookups::Lookups;
+use super::pdb;
 use super::pod::{full_name, pvc_names, volumes};
 use super::rules::Group;
+use super::volumes::attached_pvcs;
 use super::webhooks::Webhooks;
-use super::{pdb, read};
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
+use crate::workloads::owners::{Desired, Owners, Wanted};
 use crate::workloads::pods::revision_id;
-use crate::workloads::read::{Desired, Scope, desired, ready_in_cluster, visit_pods};
+use crate::workloads::read::ready_in_cluster;
 use crate::workloads::record::RecordedWorkloads;
+use crate::workloads::visit::{self, on_node, unfinished};
 use crate::workloads::workload::Workload;
 
 /// Maximum number of owners that one plan reads for each question, which is the default limit of a
@@ -76,6 +79,7 @@ pub(super) type Needs = BTreeMap<String, Need>;
 /// Returns the Pods that need a volume of their node.
 pub(super) async fn of_volumes(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     target: &Target<'_>,
     pods: &[Pod],
     constraints: &Constraints,
@@ -87,7 +91,7 @@ pub(super) async fn of_volumes(
     if candidates.is_empty() {
         return Ok(Needs::new());
     }
-    // The filter keeps no object, because the mounts of one Pod can outweigh all else about it.
+    // No object is kept, because the mounts of one Pod can outweigh all else about it.
     let mut found = Vec::new();
     let examine = |mounts: PodMounts| {
         let pod = format!(
@@ -103,17 +107,17 @@ pub(super) async fn of_volumes(
                 candidate.empty_dir(&spec),
             )
         }));
-        Ok(None)
+        Ok(())
     };
-    let on_node = read::on_node(target.node);
-    reconcile.context.list_filtered(&on_node, examine).await?;
+    let context = reconcile.context;
+    context.for_each(&on_node(target.node), examine).await?;
 
     let guessed = found
         .iter()
         .filter(|(candidate, _, empty_dir)| empty_dir.is_some() && !candidate.is_protected)
         .filter_map(|(candidate, ..)| Workload::for_pod(candidate.pod))
         .collect();
-    let interchangeable = interchangeable(reconcile.context, guessed, record).await?;
+    let interchangeable = interchangeable(context, &mut lookups.owners, guessed, record).await?;
     let mut needs: Vec<(&Candidate<'_>, Need)> = found
         .into_iter()
         .filter_map(|(candidate, host_path, empty_dir)| {
@@ -131,7 +135,7 @@ pub(super) async fn of_volumes(
     let staying: Vec<&Pod> = needs.iter().map(|(candidate, _)| candidate.pod).collect();
     let namespaces = staying.iter().filter_map(|pod| pod.namespace()).collect();
     let webhooks = Webhooks::read(reconcile, namespaces).await?;
-    let awaited = awaited_volumes(reconcile, target, pods, constraints, &staying).await?;
+    let awaited = awaited_volumes(reconcile, lookups, target, pods, constraints, &staying).await?;
     needs.retain(|(candidate, need)| {
         let pod = candidate.pod;
         let is_left_to_operator =
@@ -239,26 +243,31 @@ fn host_path<'a>(
 /// request has to serve it, so an emptyDir can hold only a cache.
 async fn interchangeable(
     context: &Context,
+    owners: &mut Owners,
     workloads: BTreeSet<Workload>,
     record: &RecordedWorkloads,
 ) -> Result<BTreeSet<Workload>> {
     let mut found = BTreeSet::new();
-    let mut unknown = Vec::new();
-    for workload in workloads
+    let mut unknown = BTreeSet::new();
+    let workloads = workloads
         .into_iter()
         .filter(|workload| workload.kind != "StatefulSet")
         .take(MAX_OWNERS_READ)
-    {
-        match desired(context, &workload).await? {
-            Desired::Pods { replicas: 1, .. } => {}
+        .collect();
+    owners.read(context, &workloads).await?;
+    for workload in workloads {
+        match owners.desired(context, &workload).await? {
+            Desired::Pods(Wanted { replicas: 1, .. }) => {}
             // The drain may have evicted the other replicas since it recorded them.
-            Desired::Unknown if record.ready.get(&workload) <= Some(&1) => unknown.push(workload),
-            Desired::Pods { .. } | Desired::Nothing | Desired::Unknown => {
+            Desired::Unknown if record.ready.get(&workload) <= Some(&1) => {
+                unknown.insert(workload);
+            }
+            Desired::Pods(_) | Desired::Nothing | Desired::Unknown => {
                 found.insert(workload);
             }
         }
     }
-    for (workload, ready) in ready_in_cluster(context, unknown).await? {
+    for (workload, ready) in ready_in_cluster(context, owners, &unknown).await? {
         if ready > 1 {
             found.insert(workload);
         }
@@ -270,6 +279,7 @@ async fn interchangeable(
 /// the `staying` Pods to be detached.
 async fn awaited_volumes(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     target: &Target<'_>,
     pods: &[Pod],
     constraints: &Constraints,
@@ -280,7 +290,7 @@ async fn awaited_volumes(
             .iter()
             .any(|pod| pdb::may_await_detach(&constraints.pdbs, pod))
     {
-        read::attached_pvcs(reconcile, target.node).await
+        attached_pvcs(reconcile, lookups, target.node).await
     } else {
         Ok(BTreeSet::new())
     }
@@ -300,6 +310,7 @@ fn exceeds_operator_pdb(pod: &Pod, staying: &[&Pod], constraints: &Constraints) 
 /// new one.
 pub(super) async fn of_templates<'a>(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     target: &Target<'_>,
     pods: &'a [Pod],
     constraints: &Constraints,
@@ -313,53 +324,43 @@ pub(super) async fn of_templates<'a>(
         .filter_map(|pod| Some((Workload::for_pod(pod)?, pod)))
         .filter(|(workload, _)| workload.kind == "StatefulSet")
         .collect();
+    let context = reconcile.context;
+    let owners = &mut lookups.owners;
     let mut degraded = BTreeMap::new();
     for (workload, pod) in candidates.into_iter().take(MAX_OWNERS_READ) {
-        if may_have_one_ready_pod(reconcile.context, &workload).await? {
+        if may_have_one_ready_pod(&owners.desired(context, &workload).await?) {
             degraded.insert(workload, pod);
         }
     }
     // The record still knows while the user replaces the broken Pods.
     let mut stuck = record.stuck.clone();
-    let namespaces: BTreeSet<String> = degraded
-        .values()
-        .filter_map(|pod| pod.namespace())
-        .collect();
-    for namespace in &namespaces {
-        let examine = |workload: Workload, other: &Pod| {
-            let Some(pod) = degraded
-                .get(&workload)
-                .filter(|pod| name(**pod) != name(other))
-            else {
-                return;
-            };
-            if other.is_available() {
-                degraded.remove(&workload);
-            } else if revision_id(other) != revision_id(pod)
-                && !other.is_terminating()
-                && !target.is_new(other)
-            {
-                stuck.insert(workload);
-            }
+    let workloads = degraded.keys().cloned().collect();
+    let examine = |workload: Workload, other: &Pod| {
+        let Some(pod) = degraded
+            .get(&workload)
+            .filter(|pod| name(**pod) != name(other))
+        else {
+            return;
         };
-        visit_pods(reconcile.context, Scope::Namespace(namespace), examine).await?;
-    }
+        if other.is_available() {
+            degraded.remove(&workload);
+        } else if revision_id(other) != revision_id(pod)
+            && !other.is_terminating()
+            && !target.is_new(other)
+        {
+            stuck.insert(workload);
+        }
+    };
+    visit::workloads(context, owners, &workloads, unfinished(examine)).await?;
     degraded.retain(|workload, _| stuck.contains(workload));
     let staying: Vec<&Pod> = degraded.values().copied().collect();
-    let awaited = awaited_volumes(reconcile, target, pods, constraints, &staying).await?;
+    let awaited = awaited_volumes(reconcile, lookups, target, pods, constraints, &staying).await?;
     degraded.retain(|_, pod| !pvc_names(pod).any(|pvc| awaited.contains(&pvc)));
     Ok(degraded)
 }
 
 /// Returns `true` if a StatefulSet wants several Pods, and reports at most one as Ready. That saves
-/// a list of all Pods in the namespace of each healthy one.
-async fn may_have_one_ready_pod(context: &Context, workload: &Workload) -> Result<bool> {
-    let set: Option<StatefulSet> = context
-        .requests
-        .get_in(&workload.namespace, &workload.name)
-        .await?;
-    Ok(set.is_some_and(|set| {
-        let ready = set.status.and_then(|status| status.ready_replicas);
-        set.spec.replicas > Some(1) && ready <= Some(1)
-    }))
+/// a list of the Pods of each healthy one.
+fn may_have_one_ready_pod(desired: &Desired) -> bool {
+    matches!(desired, Desired::Pods(wanted) if wanted.replicas > 1 && wanted.reported_ready <= 1)
 }

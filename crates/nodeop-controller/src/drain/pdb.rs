@@ -1,6 +1,7 @@
 //! Explains which PodDisruptionBudgets (PDBs) keep a Pod on its node, and whether that can change.
 //! Pure functions of the PDBs as read from the API server.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
 use api_types::PodExt as _;
@@ -13,6 +14,8 @@ use operator_runtime::text::one_line;
 use operator_runtime::untrusted;
 
 use super::pod::pvc_names;
+use crate::context::listings::Listed as _;
+use crate::state::label_query::{self, PodList};
 
 /// API groups of Kubernetes itself, with the `/` that follows them in an `apiVersion`. An owner in
 /// any other named group counts as a custom resource.
@@ -40,6 +43,16 @@ pub(crate) fn selects(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
     let selector = pdb.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     pdb.metadata.namespace == pod.metadata.namespace
         && selector.is_some_and(|selector| matches(selector, pod.labels()))
+}
+
+/// Returns the lists that have the Pods of these PDBs.
+pub(super) fn pod_lists<P: Borrow<PodDisruptionBudget>>(
+    pdbs: impl IntoIterator<Item = P>,
+) -> Vec<PodList<P>> {
+    label_query::pod_lists(pdbs.into_iter().map(|subject| {
+        let pdb: &PodDisruptionBudget = subject.borrow();
+        (pdb.namespace().unwrap_or_default(), pdb.key(), subject)
+    }))
 }
 
 /// Matches labels without copying the selector, which kube's `Selector` would do. This runs for

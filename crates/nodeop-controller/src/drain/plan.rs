@@ -2,16 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use api_types::nodeop::{DrainOptions, NodeReason, NodeStatus};
+use api_types::nodeop::{DrainOptions, NodeStatus};
+use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use operator_runtime::api::Result;
 
 use super::choose::{KeptPods, PodChoice, choose};
+use super::lookups::Lookups;
 use super::needs::{self, Need};
 use super::pod::{RemainingPod, describe_pods, full_name};
 use super::{last_ready, pdb, read};
 use crate::context::drain_memory_limit::Reservation;
+use crate::context::listings::{Coverage, Freshness};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::explanation::Explanation;
 use crate::workloads::record::RecordedWorkloads;
@@ -28,6 +31,10 @@ pub(crate) struct DrainPlan {
     pub(super) single_replicas: BTreeSet<Workload>,
     /// Why a last Ready Pod stays, if its rollout is stuck.
     pub(super) stuck_rollout: Option<Explanation>,
+    /// The number of unfinished Pods on the node.
+    pod_count: usize,
+    /// Whether the plan knows all PDBs and attachments.
+    coverage: Coverage,
     /// Keeps the memory for the Pods and PDBs reserved until the plan is dropped.
     _reservation: Reservation,
 }
@@ -36,8 +43,57 @@ pub(crate) struct DrainPlan {
 ///
 /// Returns `None` if the operation does not drain. Drop the plan before making another one, because
 /// the next plan may have to wait for the memory that this plan has reserved.
+///
+/// The plan may miss a new PDB, which is harmless while the drain goes on, because the API server
+/// enforces that PDB. So the plan that ends a drain is confirmed here, and a claim must [`confirm`]
+/// its plan.
 pub(crate) async fn plan(
     reconcile: &ReconcileContext<'_>,
+    node: &Node,
+    entry: Option<&NodeStatus>,
+) -> Result<Option<DrainPlan>> {
+    let freshness = match entry.map(|entry| &entry.internal.claim_time) {
+        None => Freshness::Recent,
+        Some(None) => Freshness::Live,
+        Some(Some(claimed)) => Freshness::Since(claimed.0),
+    };
+    let plan = plan_with(reconcile, &mut Lookups::new(freshness), node, entry).await?;
+    if entry.is_some() && plan.as_ref().is_some_and(DrainPlan::is_done) {
+        return confirm(reconcile, node, entry, plan).await;
+    }
+    Ok(plan)
+}
+
+/// Makes a plan again with new lists, if it may have missed a PDB or an attachment.
+pub(crate) async fn confirm(
+    reconcile: &ReconcileContext<'_>,
+    node: &Node,
+    entry: Option<&NodeStatus>,
+    plan: Option<DrainPlan>,
+) -> Result<Option<DrainPlan>> {
+    if plan
+        .as_ref()
+        .is_none_or(|plan| plan.coverage == Coverage::Complete)
+    {
+        return Ok(plan);
+    }
+    drop(plan);
+    plan_with(reconcile, &mut Lookups::new(Freshness::Live), node, entry).await
+}
+
+/// Makes one plan, with what `lookups` knows already. Boxed, because the future is large.
+pub(crate) fn plan_with<'a>(
+    reconcile: &'a ReconcileContext<'_>,
+    lookups: &'a mut Lookups,
+    node: &'a Node,
+    entry: Option<&'a NodeStatus>,
+) -> BoxFuture<'a, Result<Option<DrainPlan>>> {
+    Box::pin(read_and_choose(reconcile, lookups, node, entry))
+}
+
+async fn read_and_choose(
+    reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     node: &Node,
     entry: Option<&NodeStatus>,
 ) -> Result<Option<DrainPlan>> {
@@ -49,25 +105,20 @@ pub(crate) async fn plan(
     let record = RecordedWorkloads::from_node(node);
     let replicated = last_ready::replicated(reconcile, &target, &record);
 
-    let (pods, pdbs, reservation) = read::pods_and_pdbs(reconcile, &target).await?;
-    let mut constraints = read::constraints(reconcile, &target, &pods, pdbs, &replicated).await?;
-    constraints.needs = needs::of_volumes(reconcile, &target, &pods, &constraints, &record).await?;
+    let (pods, pdbs, reservation) = read::pods_and_pdbs(reconcile, lookups, &target).await?;
+    let mut constraints =
+        read::constraints(reconcile, lookups, &target, &pods, pdbs, &replicated).await?;
+    constraints.needs =
+        needs::of_volumes(reconcile, lookups, &target, &pods, &constraints, &record).await?;
     let mut last_ready = match entry {
         Some(entry) => {
-            last_ready::find(
-                reconcile,
-                node,
-                entry,
-                &target,
-                &pods,
-                &constraints,
-                replicated,
-            )
-            .await?
+            let candidates = &replicated & &last_ready::unprotected(&pods, &constraints, &target);
+            last_ready::find(reconcile, lookups, node, entry, &target, &pods, candidates).await?
         }
         None => last_ready::LastReady::default(),
     };
-    let stuck = needs::of_templates(reconcile, &target, &pods, &constraints, &record).await?;
+    let stuck =
+        needs::of_templates(reconcile, lookups, &target, &pods, &constraints, &record).await?;
     for (workload, pod) in stuck {
         if last_ready.release(&workload) {
             constraints.needs.insert(full_name(pod), Need::Template);
@@ -77,6 +128,7 @@ pub(crate) async fn plan(
     read::discount_finished_pods(reconcile.context, &staying, &mut constraints.pdbs).await?;
     let facts = read::facts(
         reconcile,
+        lookups,
         &target,
         &pods,
         &constraints,
@@ -86,6 +138,8 @@ pub(crate) async fn plan(
     .await?;
 
     Ok(Some(DrainPlan {
+        pod_count: pods.len(),
+        coverage: lookups.coverage(),
         choice: choose(pods, &facts),
         options,
         pdbs: constraints.pdbs,
@@ -122,6 +176,10 @@ impl DrainPlan {
             .iter()
             .all(|pod| pod.is_blocked)
             .then_some(count)
+    }
+
+    pub(crate) fn pod_count(&self) -> usize {
+        self.pod_count
     }
 
     /// Returns the PDBs that select a Pod of the node, as `namespace/name`.
@@ -189,8 +247,9 @@ impl DrainPlan {
     }
 
     /// Returns what would block the drain permanently. This is checked before the cordon.
-    pub(crate) fn permanent_blocker(&self) -> Option<(NodeReason, String)> {
-        self.choice.permanent_blocker()
+    pub(crate) fn permanent_blocker(&self) -> Option<String> {
+        let why = self.choice.permanent_blocker()?;
+        Some(format!("The drain cannot finish: {why}."))
     }
 }
 

@@ -3,35 +3,32 @@
 //! Each kind of object is read only if some Pod of the node depends on it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
-use std::sync::Arc;
 
 use api_types::nodeop::{DrainOptions, NodeStatus};
 use api_types::{NodeExt as _, PodExt as _};
-use futures::TryStreamExt as _;
-use k8s_openapi::api::core::v1::{
-    HostPathVolumeSource, Node, NodeSelector, PersistentVolume, Pod, Volume,
-};
+use k8s_openapi::api::core::v1::{Node, Pod, Volume};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::api::storage::v1::VolumeAttachment;
 use kube::ResourceExt as _;
-use kube::api::ListParams;
-use operator_runtime::api::{ApiError, Result};
+use operator_runtime::api::Result;
 use operator_runtime::untrusted;
 
 use super::facts::{Constraints, Facts, Mobility, PvcName, Target};
 use super::local_data::ANNOTATION_SAFE_TO_EVICT;
+use super::lookups::Lookups;
 use super::losses::Loss;
 use super::pdb;
 use super::pod::{ANNOTATION_MIRROR, full_name, may_stay, pvc_names, volumes};
 use super::rules::{Group, Rule};
+use super::volumes::{attached_pvcs, of_pvcs};
 use crate::annotations::claims::cordoned_by;
 use crate::context::Context;
 use crate::context::drain_memory_limit::{Reservation, Size};
 use crate::observe::reconcile_context::ReconcileContext;
+use crate::state::label_query::LabelQuery;
 use crate::state::observed::{OwnerId, name};
-use crate::workloads::read::{Desired, Scope, desired, visit_pods};
+use crate::workloads::owners::Owners;
 use crate::workloads::record::RecordedWorkloads;
+use crate::workloads::visit::{self, on_node};
 use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of owners that one plan reads to learn whether they name the node.
@@ -67,20 +64,22 @@ pub(super) fn target<'a>(
 /// Returns the Pods of the node, their PDBs, and the reservation of their memory.
 pub(super) async fn pods_and_pdbs(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     target: &Target<'_>,
 ) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>, Reservation)> {
     let mut reservation = reserve(reconcile.context, Size::Small).await?;
-    let mut read = read_within(reconcile, target, &mut reservation).await;
+    let mut read = read_within(reconcile, lookups, target, &mut reservation).await;
     if reservation.is_exceeded() {
         drop(reservation);
         reservation = reserve(reconcile.context, Size::Large).await?;
-        read = read_within(reconcile, target, &mut reservation).await;
+        read = read_within(reconcile, lookups, target, &mut reservation).await;
     }
     read.map(|(pods, pdbs)| (pods, pdbs, reservation))
 }
 
 async fn read_within(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     target: &Target<'_>,
     reservation: &mut Reservation,
 ) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>)> {
@@ -93,7 +92,7 @@ async fn read_within(
             group == Group::Movable || group.goes_down_with_node(target)
         })
         .collect();
-    let pdbs = pdbs_of(reconcile, &disrupted, reservation).await?;
+    let pdbs = pdbs_of(reconcile, lookups, &disrupted, reservation).await?;
     Ok((pods, pdbs))
 }
 
@@ -101,6 +100,7 @@ async fn read_within(
 /// whose last Ready Pod may have to wait.
 pub(super) async fn constraints(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     target: &Target<'_>,
     pods: &[Pod],
     pdbs: Vec<PodDisruptionBudget>,
@@ -114,16 +114,32 @@ pub(super) async fn constraints(
         .iter()
         .any(|pod| may_be_pinned_by_volume(pod, target, &constraints, replicated))
     {
-        let volumes = volumes_of_cluster(reconcile).await?;
-        constraints.volumes = volumes.iter().filter_map(node_affinity).collect();
-        constraints.host_paths = volumes.iter().filter_map(host_path).collect();
+        let pvcs = pods
+            .iter()
+            .filter(|pod| !pod.is_terminating())
+            .flat_map(pvc_names)
+            .collect();
+        for volume in of_pvcs(reconcile.context, pvcs).await? {
+            if let Some(affinity) = volume.affinity {
+                constraints.volumes.insert(volume.pvc.clone(), affinity);
+            }
+            if let Some(host_path) = volume.host_path {
+                constraints.host_paths.insert(volume.pvc, host_path);
+            }
+        }
     }
     let possibly_bound = pods
         .iter()
         .filter(|pod| may_be_bound(pod, target, &constraints))
         .filter_map(Workload::for_long_running_pod)
         .collect();
-    constraints.bound = bound_workloads(reconcile.context, target.node, possibly_bound).await?;
+    constraints.bound = bound_workloads(
+        reconcile.context,
+        &mut lookups.owners,
+        target.node,
+        possibly_bound,
+    )
+    .await?;
     Ok(constraints)
 }
 
@@ -163,6 +179,7 @@ fn may_be_bound(pod: &Pod, target: &Target<'_>, constraints: &Constraints) -> bo
 /// Reads what chooses a rule within its group, and returns all facts.
 pub(super) async fn facts<'a>(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     target: &'a Target<'a>,
     pods: &[Pod],
     constraints: &'a Constraints,
@@ -185,11 +202,26 @@ pub(super) async fn facts<'a>(
             .iter()
             .map(|pdb| Loss::new(pdb, pods, &staying))
             .collect(),
-        served_elsewhere: served_elsewhere(reconcile, target.node, &pinned, pdbs, &record.ready)
+        served_elsewhere: served_elsewhere(
+            reconcile,
+            lookups,
+            target.node,
+            &pinned,
+            pdbs,
+            &record.ready,
+        )
+        .await?,
+        awaited_volumes: awaited_volumes(reconcile, lookups, target.node, pods, &pinned, pdbs)
             .await?,
-        awaited_volumes: awaited_volumes(reconcile, target.node, pods, &pinned, pdbs).await?,
         last_ready,
-        covered_by_role: covered_by_role(reconcile.context, target, pods, constraints).await?,
+        covered_by_role: covered_by_role(
+            reconcile.context,
+            &mut lookups.owners,
+            target,
+            pods,
+            constraints,
+        )
+        .await?,
     })
 }
 
@@ -207,14 +239,13 @@ pub(super) fn staying<'a>(
 /// Returns the `candidates` whose Pod template names the node.
 async fn bound_workloads(
     context: &Context,
+    owners: &mut Owners,
     node: &str,
     candidates: BTreeSet<Workload>,
 ) -> Result<BTreeSet<Workload>> {
     let mut bound = BTreeSet::new();
     for workload in candidates.into_iter().take(MAX_OWNERS_READ) {
-        if let Desired::Pods { spec, .. } = desired(context, &workload).await?
-            && spec.node_name.as_deref() == Some(node)
-        {
+        if owners.desired(context, &workload).await?.is_bound_to(node) {
             bound.insert(workload);
         }
     }
@@ -223,44 +254,22 @@ async fn bound_workloads(
 
 /// Returns [`Facts::served_elsewhere`]. A workload that has one replica in `recorded` is skipped
 /// without a request.
-///
-/// All Pods have to be Ready, because an ordered StatefulSet creates none while one is not.
 async fn served_elsewhere(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     node: &str,
     pinned: &[&Pod],
     pdbs: &[PodDisruptionBudget],
     recorded: &ReadyCounts,
 ) -> Result<BTreeSet<Workload>> {
-    let mut healthy: BTreeSet<Workload> = pinned
+    let candidates = pinned
         .iter()
         .copied()
         .filter(|pod| pod.is_available() && !pdb::is_protected(pdbs, pod))
         .filter_map(Workload::for_long_running_pod)
         .filter(|workload| recorded.get(workload) != Some(&1))
         .collect();
-    let namespaces: BTreeSet<String> = healthy
-        .iter()
-        .map(|workload| workload.namespace.clone())
-        .collect();
-    let mut elsewhere = BTreeSet::new();
-    for namespace in &namespaces {
-        let examine = |workload: Workload, pod: &Pod| {
-            let host = pod.node_name().unwrap_or_default();
-            let is_fine = if host == node {
-                pod.is_available() || pod.is_terminating()
-            } else {
-                pod.is_available() && !reconcile.is_losing_pods(host)
-            };
-            if !is_fine {
-                healthy.remove(&workload);
-            } else if host != node && healthy.contains(&workload) {
-                elsewhere.insert(workload);
-            }
-        };
-        visit_pods(reconcile.context, Scope::Namespace(namespace), examine).await?;
-    }
-    Ok(&healthy & &elsewhere)
+    lookups.served_elsewhere(reconcile, node, candidates).await
 }
 
 /// Returns [`Facts::awaited_volumes`]. Longhorn, for example, lifts the PDB of its Pod only when no
@@ -268,6 +277,7 @@ async fn served_elsewhere(
 /// <https://github.com/longhorn/longhorn-manager/blob/002a6a67e4/controller/instance_manager_controller.go>
 async fn awaited_volumes(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     node: &str,
     pods: &[Pod],
     pinned: &[&Pod],
@@ -277,7 +287,7 @@ async fn awaited_volumes(
     let may_hold_volume = |pod: &&Pod| pvc_names(pod).next().is_some() && !is_managed(pod);
     if pods.iter().any(|pod| pdb::may_await_detach(pdbs, pod)) && pinned.iter().any(may_hold_volume)
     {
-        attached_pvcs(reconcile, node).await
+        attached_pvcs(reconcile, lookups, node).await
     } else {
         Ok(BTreeSet::new())
     }
@@ -290,24 +300,25 @@ pub(super) async fn discount_finished_pods(
     staying: &[&Pod],
     pdbs: &mut [PodDisruptionBudget],
 ) -> Result<()> {
-    let mut doubtful: Vec<&mut PodDisruptionBudget> = pdbs
+    let doubtful = pdbs
         .iter_mut()
         .filter(|pdb| pdb::may_expect_finished_pods(pdb))
-        .filter(|pdb| staying.iter().any(|pod| pdb::selects(pdb, pod)))
-        .collect();
-    let namespaces: BTreeSet<String> = doubtful.iter().filter_map(|pdb| pdb.namespace()).collect();
-    for namespace in namespaces {
+        .filter(|pdb| staying.iter().any(|pod| pdb::selects(pdb, pod)));
+    let lists = pdb::pod_lists(doubtful);
+    for mut list in lists {
         let subtract = |pod: Pod| {
-            for pdb in &mut doubtful {
+            for pdb in &mut list.subjects {
                 if may_stay(&pod) && pdb::selects(pdb, &pod) {
                     let expected = &mut pdb.status.get_or_insert_default().expected_pods;
                     *expected = expected.map(|count| count.saturating_sub(1));
                 }
             }
-            Ok(None)
+            Ok(())
         };
-        let params = ListParams::default().fields(&format!("metadata.namespace={namespace}"));
-        context.list_filtered(&params, subtract).await?;
+        let params = list.params.fields("status.phase!=Running");
+        context
+            .for_each_in(&list.namespace, &params, subtract)
+            .await?;
     }
     Ok(())
 }
@@ -323,48 +334,28 @@ async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
 /// Returns the PDBs that select one of the Pods.
 async fn pdbs_of(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     pods: &[&Pod],
     reservation: &mut Reservation,
 ) -> Result<Vec<PodDisruptionBudget>> {
-    if pods.is_empty() {
-        return Ok(Vec::new());
+    let mut by_namespace: BTreeMap<String, Vec<&Pod>> = BTreeMap::new();
+    for pod in pods {
+        let namespace = pod.namespace().unwrap_or_default();
+        by_namespace.entry(namespace).or_default().push(pod);
     }
-    let mut keep = |pdb: PodDisruptionBudget| {
-        if !pods.iter().any(|pod| pdb::selects(&pdb, pod)) {
-            return Ok(None);
-        }
-        reservation.charge(&pdb, 0)?;
-        Ok(Some(pdb))
-    };
-    let mut cache = reconcile.pdbs.lock().await;
-    let (cached, missing): (BTreeSet<_>, BTreeSet<_>) = pods
-        .iter()
-        .filter_map(|pod| pod.namespace())
-        .partition(|namespace| cache.get(namespace).is_some());
     let mut found = Vec::new();
-    for pdb in cached.iter().filter_map(|name| cache.get(name)).flatten() {
-        let kept = keep(pdb.clone()).map_err(|source| ApiError::Failed {
-            what: "list poddisruptionbudgets".to_owned(),
-            source: Arc::new(source),
-        });
-        found.extend(kept?);
-    }
-    if !missing.is_empty() {
-        let mut listed = cache.for_list(&missing);
-        let keep_missing = |pdb: PodDisruptionBudget| {
-            if !missing.contains(&pdb.namespace().unwrap_or_default()) {
-                return Ok(None);
+    for (namespace, pods) in by_namespace {
+        let may_select = |query: &LabelQuery| pods.iter().any(|pod| query.matches(pod.labels()));
+        let keep = |pdb: PodDisruptionBudget| {
+            if pods.iter().any(|pod| pdb::selects(&pdb, pod)) {
+                reservation.charge(&pdb, 0)?;
+                found.push(pdb);
             }
-            listed.insert(&pdb);
-            keep(pdb)
+            Ok(())
         };
-        found.extend(
-            reconcile
-                .context
-                .list_filtered(&ListParams::default(), keep_missing)
-                .await?,
-        );
-        cache.merge(listed);
+        let query = lookups.query(reconcile, &namespace);
+        let listings = &reconcile.context.pdbs;
+        lookups.note(listings.visit(&query, may_select, keep).await?);
     }
     Ok(found)
 }
@@ -384,80 +375,18 @@ fn own_controllers(context: &Context) -> BTreeSet<OwnerId> {
     owners
 }
 
-async fn volumes_of_cluster<'a>(
-    reconcile: &'a ReconcileContext<'_>,
-) -> Result<&'a Vec<PersistentVolume>> {
-    let all = ListParams::default();
-    reconcile
-        .volumes
-        .get_or_try_init(|| reconcile.context.list(&all))
-        .await
-}
-
-/// Returns the namespace and name of the PVC that is bound to a volume.
-fn bound_pvc(volume: &PersistentVolume) -> Option<PvcName> {
-    let pvc = volume.spec.as_ref()?.claim_ref.as_ref()?;
-    pvc.namespace.clone().zip(pvc.name.clone())
-}
-
-/// Returns the `candidates` whose Pods share a volume that is attached to this node, and cannot be
-/// attached to a second node. Kubernetes does not enforce `ReadWriteOnce` for volumes that are
-/// never attached, such as NFS.
-pub(super) async fn sharing_exclusive_volume(
-    reconcile: &ReconcileContext<'_>,
-    node: &str,
-    pods: &[Pod],
-    candidates: &BTreeSet<Workload>,
-) -> Result<BTreeSet<Workload>> {
-    let exclusive: BTreeSet<_> = volumes_of_cluster(reconcile)
-        .await?
-        .iter()
-        .filter(|volume| {
-            volume
-                .spec
-                .as_ref()
-                .and_then(|spec| spec.access_modes.as_ref())
-                .is_some_and(|modes| *modes == ["ReadWriteOnce"])
-        })
-        .filter_map(bound_pvc)
-        .collect();
-    let users_of = |wanted: &BTreeSet<PvcName>| -> BTreeSet<Workload> {
-        pods.iter()
-            .filter(|pod| pvc_names(pod).any(|pvc| wanted.contains(&pvc)))
-            .filter_map(Workload::for_long_running_pod)
-            .filter(|workload| workload.shares_pvcs() && candidates.contains(workload))
-            .collect()
-    };
-    if users_of(&exclusive).is_empty() {
-        return Ok(BTreeSet::new());
-    }
-    let attached = attached_pvcs(reconcile, node).await?;
-    Ok(users_of(&(&exclusive & &attached)))
-}
-
-fn node_affinity(volume: &PersistentVolume) -> Option<(PvcName, NodeSelector)> {
-    let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?;
-    bound_pvc(volume).zip(affinity.required.clone())
-}
-
-fn host_path(volume: &PersistentVolume) -> Option<(PvcName, HostPathVolumeSource)> {
-    bound_pvc(volume).zip(volume.spec.as_ref()?.host_path.clone())
-}
-
 /// Returns the unfinished Pods of a node, with the fields that a drain reads.
 async fn pods(context: &Context, node: &str, reservation: &mut Reservation) -> Result<Vec<Pod>> {
+    let mut pods = Vec::new();
     let keep = |pod| {
-        let pod = trim_unless_finished(pod);
-        if let Some(pod) = &pod {
-            reservation.charge(pod, volumes(pod).count() * size_of::<Volume>())?;
+        if let Some(pod) = trim_unless_finished(pod) {
+            reservation.charge(&pod, volumes(&pod).count() * size_of::<Volume>())?;
+            pods.push(pod);
         }
-        Ok(pod)
+        Ok(())
     };
-    context.list_filtered(&on_node(node), keep).await
-}
-
-pub(super) fn on_node(node: &str) -> ListParams {
-    ListParams::default().fields(&format!("spec.nodeName={node}"))
+    context.for_each(&on_node(node), keep).await?;
+    Ok(pods)
 }
 
 /// Drops the fields that a drain does not read. Returns `None` for a finished Pod, because the
@@ -491,6 +420,7 @@ pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
 /// case, so it saves the lists.
 async fn covered_by_role(
     context: &Context,
+    owners: &mut Owners,
     target: &Target<'_>,
     pods: &[Pod],
     constraints: &Constraints,
@@ -509,84 +439,32 @@ async fn covered_by_role(
     if denied.is_empty() {
         return Ok(BTreeSet::new());
     }
-    // One deadline for all lists, however many namespaces a tenant has.
-    let request = with_sibling_outside(context, denied);
-    context.requests.read("list pods", request).await
+    let lists = with_sibling_outside(context, owners, denied);
+    context.in_one_timeout("list pods", lists).await
 }
 
 /// Returns the names of the Pods whose controller has another running Pod that their PDB does not
 /// select.
 async fn with_sibling_outside(
     context: &Context,
+    owners: &mut Owners,
     mut candidates: Vec<(&Pod, OwnerId, &PodDisruptionBudget)>,
-) -> kube::Result<BTreeSet<String>> {
-    let namespaces: BTreeSet<String> = candidates
+) -> Result<BTreeSet<String>> {
+    let workloads = candidates
         .iter()
-        .filter_map(|(pod, ..)| pod.namespace())
+        .filter_map(|(pod, ..)| Workload::for_pod(pod))
         .collect();
     let mut found = BTreeSet::new();
-    for namespace in namespaces {
-        let params = ListParams::default().fields(&format!("metadata.namespace={namespace}"));
-        let mut others = pin!(context.requests.stream::<Pod>(&params));
-        while let Some(other) = others.try_next().await? {
-            if other.phase() != Some("Running") {
-                continue;
-            }
-            let controller = OwnerId::named_by(&other.metadata);
-            let siblings = candidates.extract_if(.., |(_, owner, pdb)| {
-                controller.as_ref() == Some(owner) && !pdb::selects(pdb, &other)
-            });
-            found.extend(siblings.map(|(pod, ..)| full_name(pod)));
+    let examine = |_: Workload, other: &Pod| {
+        if other.phase() != Some("Running") {
+            return;
         }
-    }
-    Ok(found)
-}
-
-/// Returns the namespace and name of each PVC whose volume is attached to the node.
-pub(super) async fn attached_pvcs(
-    reconcile: &ReconcileContext<'_>,
-    node: &str,
-) -> Result<BTreeSet<PvcName>> {
-    let attachments = reconcile
-        .context
-        .list::<VolumeAttachment>(&ListParams::default())
-        .await?;
-    let attached: BTreeSet<String> = attachments
-        .into_iter()
-        .filter(|found| found.spec.node_name == node)
-        .filter_map(|found| found.spec.source.persistent_volume_name)
-        .collect();
-    if attached.is_empty() {
-        return Ok(BTreeSet::new());
-    }
-    Ok(volumes_of_cluster(reconcile)
-        .await?
-        .iter()
-        .filter(|volume| attached.contains(name(*volume)))
-        .filter_map(bound_pvc)
-        .collect())
-}
-
-/// Returns `true` if a volume is still attached to the node although no Pod there uses it. If the
-/// node rebooted now, a Pod with this volume could not start elsewhere for minutes.
-pub(crate) async fn has_unused_volumes(
-    reconcile: &ReconcileContext<'_>,
-    node: &str,
-) -> Result<bool> {
-    let context = reconcile.context;
-    let mut unused = attached_pvcs(reconcile, node).await?;
-    if unused.is_empty() {
-        return Ok(false);
-    }
-    // The filter keeps no Pod, so memory does not grow with the list.
-    let remove_used = |pod: Pod| {
-        if !may_stay(&pod) {
-            for pvc in pvc_names(&pod) {
-                unused.remove(&pvc);
-            }
-        }
-        Ok(None)
+        let controller = OwnerId::named_by(&other.metadata);
+        let siblings = candidates.extract_if(.., |(_, owner, pdb)| {
+            controller.as_ref() == Some(owner) && !pdb::selects(pdb, other)
+        });
+        found.extend(siblings.map(|(pod, ..)| full_name(pod)));
     };
-    context.list_filtered(&on_node(node), remove_used).await?;
-    Ok(!unused.is_empty())
+    visit::workloads(context, owners, &workloads, examine).await?;
+    Ok(found)
 }

@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::nodeop::{DrainOptions, NodeReason};
+use api_types::nodeop::DrainOptions;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
 use operator_runtime::untrusted;
@@ -343,9 +343,8 @@ fn permanent_blocker_names_forbidden_pods() {
     let setting = Setting::without_reboot(&options, &nodes);
     let bare = |name: &str| pod(&json!({"metadata": {"name": name, "ownerReferences": null}}));
     let choice = setting.choose(vec![bare("4"), bare("3"), bare("2"), bare("1")]);
-    let (reason, message) = choice.permanent_blocker().unwrap();
+    let message = choice.permanent_blocker().unwrap();
     let why = "(without a controller, spec.drainOptions.force is false)";
-    assert_eq!(reason, NodeReason::DrainForbidden);
     assert_eq!(
         message,
         format!(

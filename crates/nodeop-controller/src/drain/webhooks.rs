@@ -19,7 +19,8 @@ use operator_runtime::names::is_object_name;
 
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::workloads::read::{Scope, visit_pods};
+use crate::state::label_query::{LabelQuery, pod_lists};
+use crate::workloads::visit::{self, unfinished};
 use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of Services that one call reads.
@@ -109,16 +110,20 @@ impl Webhooks {
         };
         let mut serving = BTreeSet::new();
         let mut starting = BTreeSet::new();
-        let namespaces: BTreeSet<&String> = self
-            .0
-            .iter()
-            .filter(|backend| backend.fails_open)
-            .map(|backend| &backend.namespace)
-            .collect();
-        for namespace in namespaces {
+        let lists = pod_lists(
+            self.0
+                .iter()
+                .enumerate()
+                .filter(|(_, backend)| backend.fails_open)
+                .map(|(index, backend)| {
+                    let query = LabelQuery::from_labels(&backend.selector);
+                    (backend.namespace.clone(), query, (index, backend))
+                }),
+        );
+        for list in lists {
             let examine = |workload: Workload, pod: &Pod| {
-                for (index, backend) in self.0.iter().enumerate() {
-                    if !backend.fails_open || !backend.selects(pod) {
+                for &(index, backend) in &list.subjects {
+                    if !backend.selects(pod) {
                         continue;
                     }
                     if pod.is_available() {
@@ -128,7 +133,13 @@ impl Webhooks {
                     }
                 }
             };
-            visit_pods(reconcile.context, Scope::Namespace(namespace), examine).await?;
+            visit::namespace(
+                reconcile.context,
+                &list.namespace,
+                &list.params,
+                unfinished(examine),
+            )
+            .await?;
         }
         Ok(!starting.is_subset(&serving))
     }
@@ -147,9 +158,9 @@ async fn services(context: &Context) -> Result<Services> {
                 hook.failure_policy.as_deref(),
             );
         }
-        Ok(None)
+        Ok(())
     };
-    context.list_filtered(&all, mutating).await?;
+    context.for_each(&all, mutating).await?;
     let validating = |configuration: ValidatingWebhookConfiguration| {
         for hook in configuration.webhooks.unwrap_or_default() {
             add_service(
@@ -158,9 +169,9 @@ async fn services(context: &Context) -> Result<Services> {
                 hook.failure_policy.as_deref(),
             );
         }
-        Ok(None)
+        Ok(())
     };
-    context.list_filtered(&all, validating).await?;
+    context.for_each(&all, validating).await?;
     Ok(found)
 }
 

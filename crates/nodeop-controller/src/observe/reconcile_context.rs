@@ -6,14 +6,14 @@ use std::sync::Arc;
 use api_types::conditions::Reason;
 use api_types::nodeop::{NodeOp, NodePhase, NodeReason, NodeStatus, NodeStep, lists_node};
 use api_types::{NodeExt as _, PodExt as _};
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
+use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::OnceCell;
 
 use crate::annotations::claims::{Owner, claimed_by, is_same_node};
 use crate::context::Context;
-use crate::context::drain_memory_limit::PdbCache;
+use crate::context::listings::Pass;
 use crate::observe::capacity;
 use crate::observe::other_operations::OtherOperations;
 use crate::observe::pod_events::PodEvents;
@@ -31,7 +31,7 @@ pub(crate) enum EarlierNode {
 }
 
 /// What one pass over an operation has observed. All of its nodes share it. It has only inputs,
-/// of which those in a cell or a mutex are read when a node first needs them.
+/// of which those in a cell are read when a node first needs them.
 pub(crate) struct ReconcileContext<'a> {
     /// What all reconciles share.
     pub context: &'a Context,
@@ -65,10 +65,8 @@ pub(crate) struct ReconcileContext<'a> {
     pub is_replaced: bool,
     /// The time that counts against timeouts.
     pub observed: ObservedTime,
-    /// The PodDisruptionBudgets that drains have needed.
-    pub pdbs: Mutex<PdbCache>,
-    /// All persistent volumes, once a drain has needed them.
-    pub volumes: OnceCell<Vec<PersistentVolume>>,
+    /// Lets the drains of this pass share their lists of PDBs and VolumeAttachments.
+    pub pass: Pass,
     /// The namespace and name of each admission webhook's Service, with whether the webhook fails
     /// open, once a drain has needed them.
     pub webhook_services: OnceCell<BTreeMap<(String, String), bool>>,

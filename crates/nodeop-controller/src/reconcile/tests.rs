@@ -23,6 +23,7 @@ mod old_records;
 mod other_versions;
 mod previews;
 mod progress;
+mod read_sizes;
 mod reboots;
 mod repair;
 mod replacements;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::NodeExt as _;
+use api_types::advice::ALLOW_DRAIN;
 use api_types::conditions::Reason;
 use api_types::names::ANNOTATION_DO_NOT_DISRUPT;
 use api_types::next_boot::NextBoot;
@@ -14,7 +15,8 @@ use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::{ApiError, ErrorKind, Result};
 
 use crate::annotations::claims::cordoned_by;
-use crate::drain;
+use crate::context::listings::Freshness;
+use crate::drain::{self, DrainPlan, Lookups};
 use crate::health::{self, Health};
 use crate::node::control_plane::{is_serialized, other_down, unconfirmed_role};
 use crate::observe::admission;
@@ -25,9 +27,10 @@ use crate::rollout::status::signed;
 use crate::rollout::{first_nodes, gates, unexamined};
 use crate::state::observed::unsuitable;
 use crate::state::reason::{REPAIR_CONTROL_PLANE, REPAIR_NODE};
-use crate::state::text::first_few;
+use crate::state::text::{first_few, sentences};
 use crate::state::timeouts::SETTLE_TIME;
-use crate::workloads::read::{Desired, desired, ready_in_cluster, ready_on_node};
+use crate::workloads::owners::Owners;
+use crate::workloads::read::{ready_in_cluster, ready_on_node};
 use crate::workloads::shortfall;
 use crate::workloads::workload::{OWN_DEPLOYMENTS, ReadyCounts, Workload};
 
@@ -39,8 +42,9 @@ const MAX_OWNERS_READ: usize = 100;
 const WORKLOADS_PER_WARNING: usize = 6;
 /// Maximum number of blockers and of warnings in a preview, and of the nodes of each group.
 const MAX_SHOWN: usize = 20;
-/// Age at which a preview is made again.
-const MAX_AGE: SignedDuration = SignedDuration::from_mins(1);
+/// A preview is made again after a minute for each this many Pods that it has read, so that a pause
+/// costs the same in a cluster of any size.
+const PODS_PER_MINUTE: usize = 500;
 
 /// Returns the preview for the status. Only a paused operation that has not started has one.
 pub(crate) async fn refresh(
@@ -53,9 +57,11 @@ pub(crate) async fn refresh(
     }
     let status =
         status.filter(|status| status.observed_generation == reconcile.node_op.metadata.generation);
+    let hints = &reconcile.context.hints.previewed_pods;
+    let max_age = max_age(hints.get(&reconcile.owner.uid).unwrap_or_default());
     let is_recent = |preview: &&Preview| {
         let time = preview.time.as_ref();
-        time.is_some_and(|time| reconcile.now.duration_since(time.0) < MAX_AGE)
+        time.is_some_and(|time| reconcile.now.duration_since(time.0) < max_age)
     };
     match status
         .and_then(|status| status.preview.as_ref())
@@ -64,6 +70,10 @@ pub(crate) async fn refresh(
         Some(recent) => Ok(Some(recent.clone())),
         None => preview(reconcile, view).await.map(Some),
     }
+}
+
+fn max_age(pods: usize) -> SignedDuration {
+    SignedDuration::from_mins(signed(pods.div_ceil(PODS_PER_MINUTE).max(1)))
 }
 
 async fn preview(reconcile: &ReconcileContext<'_>, view: &View<'_>) -> Result<Preview> {
@@ -103,10 +113,14 @@ async fn preview(reconcile: &ReconcileContext<'_>, view: &View<'_>) -> Result<Pr
             list.push(PreviewBlocker::on_node(name, reason, message));
         }
     }
-    let pods = pod_findings(reconcile, &selected).await?;
+    let mut lookups = Lookups::new(Freshness::Live);
+    let pods = pod_findings(reconcile, &mut lookups, &selected).await?;
+    let hint = (reconcile.owner.uid.clone(), pods.count);
+    reconcile.context.hints.previewed_pods.learn(vec![hint]);
     blockers.extend(pods.blockers);
     warnings.extend(cordoned_by_administrator(reconcile, &selected));
-    warnings.extend(without_ready_pod(reconcile, pods.interrupted, pods.evicted).await?);
+    let (interrupted, evicted) = (pods.interrupted.on_one_node, pods.evicted.on_one_node);
+    warnings.extend(without_ready_pod(reconcile, &mut lookups.owners, interrupted, evicted).await?);
     warnings.extend(pods.warnings);
     let blocker_count = signed(blockers.len());
     let warning_count = signed(warnings.len());
@@ -306,29 +320,48 @@ fn node_blocker(view: &View<'_>, name: &String, node: &Node) -> Option<(NodeReas
 /// What the operation would mean for the Pods of its nodes.
 #[derive(Default)]
 struct PodFindings<'a> {
+    /// The number of Pods that were read.
+    count: usize,
     /// What would keep nodes from being drained.
     blockers: Vec<PreviewBlocker>,
     /// The Pods that would restart in place, or wait for their operators.
     warnings: Vec<PreviewBlocker>,
     /// The workloads with Ready Pods that would go down with a node.
-    interrupted: BTreeMap<Workload, OnNode<'a>>,
+    interrupted: Workloads<'a>,
     /// The workloads with Ready Pods that would be evicted.
-    evicted: BTreeMap<Workload, OnNode<'a>>,
+    evicted: Workloads<'a>,
 }
 
 /// The name of a node, and the number of a workload's Ready Pods there.
 type OnNode<'a> = (&'a str, u32);
 
-fn add_workloads<'a>(all: &mut BTreeMap<Workload, OnNode<'a>>, node: &'a str, counts: ReadyCounts) {
-    for (workload, ready) in counts {
-        if !workload.is_daemon_set() && all.len() < MAX_WORKLOADS {
-            all.insert(workload, (node, ready));
+/// Some workloads with Ready Pods. One that has them on several nodes needs no warning, so its Pods
+/// are not read again.
+#[derive(Default)]
+struct Workloads<'a> {
+    on_one_node: BTreeMap<Workload, OnNode<'a>>,
+    on_several_nodes: BTreeSet<Workload>,
+}
+
+impl<'a> Workloads<'a> {
+    fn add(&mut self, node: &'a str, counts: ReadyCounts) {
+        for (workload, ready) in counts {
+            let has_room = self.on_one_node.len() + self.on_several_nodes.len() < MAX_WORKLOADS;
+            if self.on_one_node.remove(&workload).is_some() {
+                self.on_several_nodes.insert(workload);
+            } else if has_room
+                && !workload.is_daemon_set()
+                && !self.on_several_nodes.contains(&workload)
+            {
+                self.on_one_node.insert(workload, (node, ready));
+            }
         }
     }
 }
 
 async fn pod_findings<'a>(
     reconcile: &ReconcileContext<'_>,
+    lookups: &mut Lookups,
     selected: &[(&'a String, &Node)],
 ) -> Result<PodFindings<'a>> {
     let context = reconcile.context;
@@ -336,8 +369,9 @@ async fn pod_findings<'a>(
     let mut has_tried_eviction = false;
     // One node at a time, so that memory does not grow with the Pods of the cluster.
     for (name, node) in selected {
-        let staying = match drain::plan(reconcile, node, None).await? {
+        let staying = match drain::plan_with(reconcile, lookups, node, None).await? {
             Some(plan) => {
+                found.count += plan.pod_count();
                 if !has_tried_eviction && let Some(result) = plan.dry_run(context).await {
                     has_tried_eviction = true;
                     found
@@ -360,24 +394,38 @@ async fn pod_findings<'a>(
                     .extend(wait.map(|wait| on_node(NodeReason::Draining, wait)));
                 let staying = plan.staying_ready().clone();
                 if reconcile.node_op.spec.reboot_on_success {
-                    add_workloads(&mut found.evicted, name, plan.evicted_ready());
+                    found.evicted.add(name, plan.evicted_ready());
                 }
-                let current = plan.current_blocker();
-                let current = current.map(|message| (NodeReason::DrainBlocked, message));
-                let blocker = plan.permanent_blocker().or(current);
+                let blocker = drain_blocker(&plan);
                 found
                     .blockers
                     .extend(blocker.map(|(reason, message)| on_node(reason, message)));
                 staying
             }
             None if reconcile.node_op.spec.reboot_on_success => {
-                ready_on_node(context, node, SETTLE_TIME, reconcile.now).await?
+                let (ready, pods) =
+                    ready_on_node(context, node, SETTLE_TIME, reconcile.now).await?;
+                found.count += pods;
+                ready
             }
             None => break,
         };
-        add_workloads(&mut found.interrupted, name, staying);
+        found.interrupted.add(name, staying);
     }
     Ok(found)
+}
+
+/// Returns why the node would fail or wait in its drain, with the reason that it would then have.
+fn drain_blocker(plan: &DrainPlan) -> Option<(NodeReason, String)> {
+    if let Some(cause) = plan.permanent_blocker() {
+        return Some((
+            NodeReason::DrainForbidden,
+            sentences([&*cause, ALLOW_DRAIN]),
+        ));
+    }
+    let cause = plan.current_blocker()?;
+    let next_step = "Repair the Pods of that PDB, or relax it.";
+    Some((NodeReason::DrainBlocked, sentences([&*cause, next_step])))
 }
 
 /// Returns the blocker for a dry run of an eviction that the API server has forbidden.
@@ -394,6 +442,7 @@ fn missing_permission(error: &ApiError) -> Option<PreviewBlocker> {
 /// Pods are on one node and cannot leave it, or they have a single replica that has to move.
 async fn without_ready_pod<'a>(
     reconcile: &ReconcileContext<'_>,
+    owners: &mut Owners,
     mut interrupted: BTreeMap<Workload, OnNode<'a>>,
     mut evicted: BTreeMap<Workload, OnNode<'a>>,
 ) -> Result<Vec<PreviewBlocker>> {
@@ -407,16 +456,15 @@ async fn without_ready_pod<'a>(
         });
     }
     let candidates = interrupted.keys().chain(evicted.keys()).cloned().collect();
-    let totals = ready_in_cluster(reconcile.context, candidates).await?;
+    let totals = ready_in_cluster(reconcile.context, owners, &candidates).await?;
     for found in [&mut interrupted, &mut evicted] {
         found.retain(|workload, (_, ready)| totals.get(workload) <= Some(&*ready));
     }
     // If the Pod template names the node, the replacement of an evicted Pod returns to it. Only the
     // workload's own object shows that.
     for (workload, &(node, ready)) in evicted.iter().take(MAX_OWNERS_READ) {
-        if let Desired::Pods { spec, .. } = desired(reconcile.context, workload).await?
-            && spec.node_name.as_deref() == Some(node)
-        {
+        let desired = owners.desired(reconcile.context, workload).await?;
+        if desired.is_bound_to(node) {
             interrupted.insert(workload.clone(), (node, ready));
         }
     }

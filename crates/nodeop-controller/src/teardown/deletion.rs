@@ -270,6 +270,7 @@ async fn release_nodes(
     // removed the label.
     let selector = format!("{LABEL_OPERATION}={}", label_value(&owner.name));
     let labeled = context
+        .requests
         .list::<Node>(&ListParams::default().labels(&selector))
         .await?;
     let cached = context.caches.nodes.state();

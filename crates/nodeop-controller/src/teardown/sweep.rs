@@ -81,6 +81,8 @@ async fn sweep_nodes(context: &Weak<Context>) {
         let existing = node_ops.iter().filter_map(|known| known.uid()).collect();
         context.pacing.retain(&existing);
         context.metrics.operations.retain(&existing);
+        context.pdbs.forget_old(context.requests.now());
+        context.attachments.forget_old(context.requests.now());
         review_marks(&context).await;
         let found = leftovers(&context);
         found_since.retain(|known, _| found.contains(known));

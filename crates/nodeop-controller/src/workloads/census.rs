@@ -12,13 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::PodExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
+use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::names::short_hash;
 
 use super::counts::{MissingReplicas, PodCounts};
+use super::owners::{Desired, Owners};
 use super::pods::{has_just_failed, is_crash_looping, is_finishing, is_steady, may_crash_again};
-use super::read::{Desired, Scope, desired, is_ignored, visit_all_pods, visit_cluster, visit_pods};
+use super::read::is_ignored;
 use super::unready::UnreadyPod;
+use super::visit::{self, unfinished};
 use super::workload::Workload;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -116,7 +119,7 @@ impl Census {
                 tally.unready += 1;
             }
         };
-        visit_cluster(reconcile.context, count).await?;
+        visit::cluster(reconcile.context, count).await?;
         tallies.retain(|_, tally| tally.ready > 0);
         Ok((Self(tallies), is_incomplete))
     }
@@ -159,7 +162,18 @@ impl Census {
         )
     }
 
+    /// Returns the workloads of all templates, if earlier comparisons have found them all short.
+    fn known_workloads(&self, context: &Context) -> Option<BTreeSet<Workload>> {
+        self.0
+            .keys()
+            .map(|id| context.hints.short_templates.get(id)?.try_into().ok())
+            .collect()
+    }
+
     /// Counts the Pods again, in one namespace or in all. Sends no request if no Pod was Ready.
+    ///
+    /// A wait for short templates reads only their workloads, and in one namespace only the first
+    /// few of them.
     pub(crate) async fn compare(
         &self,
         reconcile: &ReconcileContext<'_>,
@@ -178,11 +192,24 @@ impl Census {
                 template.add(reconcile, pod, place(pod));
             }
         };
-        match namespace {
-            Some(namespace) => visit_all_pods(context, Scope::Namespace(namespace), count).await?,
-            None => visit_cluster(context, count).await?,
+        let mut owners = Owners::default();
+        match (self.known_workloads(context), namespace) {
+            (Some(known), Some(namespace)) => {
+                let first = known
+                    .into_iter()
+                    .filter(|workload| workload.namespace == namespace)
+                    .take(MAX_NAMED)
+                    .collect();
+                visit::workloads(context, &mut owners, &first, count).await?;
+            }
+            (Some(known), None) => visit::workloads(context, &mut owners, &known, count).await?,
+            (None, Some(namespace)) => {
+                visit::namespace(context, namespace, &ListParams::default(), count).await?;
+            }
+            (None, None) => visit::cluster(context, count).await?,
         }
 
+        let mut hints = Vec::new();
         let mut difference = Difference::default();
         for (id, found) in found {
             let before = self.0.get(&id).copied().unwrap_or_default();
@@ -193,14 +220,18 @@ impl Census {
             if found.tally.unready <= before.unready {
                 continue;
             }
+            let workload = found.workload.to_string();
             if difference.short.len() < MAX_NAMED {
-                match found.into_short(context, before).await? {
+                let desired = owners.desired(context, &found.workload).await?;
+                match found.into_short(desired, before) {
                     Some(short) => difference.short.push(short),
                     None => continue,
                 }
             }
+            hints.push((id.clone(), workload));
             difference.ids.insert(id);
         }
+        context.hints.short_templates.learn(hints);
         Ok(difference)
     }
 }
@@ -239,14 +270,14 @@ impl Found {
     }
 
     /// Returns `None` if the owner wants no more Pods than are Ready.
-    async fn into_short(self, context: &Context, before: Tally) -> Result<Option<ShortTemplate>> {
-        let expected = match desired(context, &self.workload).await? {
+    fn into_short(self, desired: Desired, before: Tally) -> Option<ShortTemplate> {
+        let expected = match desired {
             Desired::Nothing => 0,
-            Desired::Pods { replicas, .. } => replicas.min(before.ready),
+            Desired::Pods(wanted) => wanted.replicas.min(before.ready),
             Desired::Unknown => before.ready,
         };
         if self.tally.ready >= expected {
-            return Ok(None);
+            return None;
         }
         let missing = MissingReplicas {
             workload: self.workload,
@@ -256,9 +287,8 @@ impl Found {
                 ..PodCounts::default()
             },
         };
-        Ok(self
-            .example
-            .map(|example| ShortTemplate { missing, example }))
+        self.example
+            .map(|example| ShortTemplate { missing, example })
     }
 }
 
@@ -272,19 +302,13 @@ pub(crate) async fn still_down(
         .take(MAX_NAMED)
         .filter_map(|name| name.clone().try_into().ok())
         .collect();
-    let namespaces: BTreeSet<&String> = workloads
-        .iter()
-        .map(|workload| &workload.namespace)
-        .collect();
     let mut down = BTreeSet::new();
-    for namespace in namespaces {
-        let note = |workload: Workload, pod: &Pod| {
-            if workloads.contains(&workload) && !pod.is_terminating() && !works(reconcile, pod) {
-                down.insert(workload.to_string());
-            }
-        };
-        visit_pods(reconcile.context, Scope::Namespace(namespace), note).await?;
-    }
+    let note = unfinished(|workload, pod| {
+        if !pod.is_terminating() && !works(reconcile, pod) {
+            down.insert(workload.to_string());
+        }
+    });
+    visit::workloads(reconcile.context, &mut Owners::default(), &workloads, note).await?;
     Ok(down.into_iter().collect())
 }
 

@@ -20,9 +20,11 @@ use operator_runtime::api::Result;
 
 use self::verdict::{Host, PodHealth, Tally};
 use super::counts::Evidence;
-use super::read::{Desired, Scope, desired, is_ignored, visit_all_pods};
+use super::owners::{Desired, Owners};
+use super::read::is_ignored;
 use super::record::{RecordedWorkloads, raise};
 use super::unready::UnreadyPod;
+use super::visit;
 use super::workload::{ReadyCounts, Workload};
 use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -176,26 +178,22 @@ pub(super) async fn judge(
     let mut is_settled = true;
     for (workload, &count) in &upgrade.workloads {
         let mut tally = Tally::new(upgrade.failed_on(workload));
-        let add = |owner: Workload, pod: &Pod| {
+        let add = |_: Workload, pod: &Pod| {
             // A standby, or a Pod with a broken template, is not Ready on any image.
             let is_excused = record.was_unready(pod) && !pod.is_available();
-            if owner == *workload
-                && !is_excused
+            if !is_excused
                 && let Some(health) = PodHealth::new(pod, reconcile.host_of(pod), timeout, now)
             {
                 let host = pod.node_name().unwrap_or_default();
                 tally.add(host, upgrade.host(reconcile, name(node), host), health);
             }
         };
-        visit_all_pods(
-            reconcile.context,
-            Scope::Namespace(&workload.namespace),
-            add,
-        )
-        .await?;
-        let needed = match desired(reconcile.context, workload).await? {
+        let mut owners = Owners::default();
+        let only = BTreeSet::from([workload.clone()]);
+        visit::workloads(reconcile.context, &mut owners, &only, add).await?;
+        let needed = match owners.desired(reconcile.context, workload).await? {
             Desired::Nothing => 0,
-            Desired::Pods { replicas, .. } => count.min(replicas),
+            Desired::Pods(wanted) => count.min(wanted.replicas),
             Desired::Unknown => count,
         };
         is_settled &= tally.is_settled();

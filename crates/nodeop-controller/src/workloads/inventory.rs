@@ -11,13 +11,15 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::api::Result;
 
 use super::evidence::FailedUpgrade;
+use super::owners::Owners;
 use super::pods::{
     Revisions, is_crash_looping, may_be_between_crashes, may_crash_again, pod_id, readiness_age,
 };
-use super::read::{Scope, is_ignored, ready_on_node, visit_pods};
+use super::read::{is_ignored, ready_on_node};
 use super::record::{MAX_UNREADY, RecordedWorkloads, raise};
 use super::unready::Cause;
-use super::workload::{ADDON_NAMESPACE, ReadyCounts, Workload};
+use super::visit::{self, unfinished};
+use super::workload::{ReadyCounts, Workload};
 use crate::annotations::claims::{Cordon, Owner, claimed_by};
 use crate::annotations::node_record::NodeRecord;
 use crate::annotations::repair::has_cordon_of_failure;
@@ -68,7 +70,7 @@ pub(crate) async fn record(
                 .chain([&earlier])
                 .any(|other| other.ready.contains_key(workload) && !other.was_unready(pod))
         };
-        record.ready =
+        (record.ready, _) =
             ready_on_node(reconcile.context, node, min_ready(spec), reconcile.now).await?;
         // Ignored workloads must not take the room of the others.
         record
@@ -185,7 +187,7 @@ pub(super) fn waits_for_addons(node_op: &NodeOp, node: &Node) -> bool {
 }
 
 /// Replaces the node's counts with cluster-wide counts, and adds the addons and the Pods that are
-/// already unready. Sends one list request for each namespace.
+/// already unready.
 async fn count_in_cluster(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
@@ -207,45 +209,44 @@ async fn count_in_cluster(
         .keys()
         .map(|workload| (workload.clone(), Rollout::default()))
         .collect();
-    let namespaces: BTreeSet<String> = totals
+    let others: BTreeSet<Workload> = totals
         .keys()
-        .map(|workload| workload.namespace.clone())
-        .chain(with_addons.then(|| ADDON_NAMESPACE.to_owned()))
+        .filter(|workload| !(with_addons && workload.is_addon()))
+        .cloned()
         .collect();
-    for namespace in &namespaces {
-        let count = |workload: Workload, pod: &Pod| {
-            let is_addon = with_addons && workload.is_addon();
-            if !is_addon && !totals.contains_key(&workload) {
-                return;
+    let mut count = |workload: Workload, pod: &Pod| {
+        let is_addon = with_addons && workload.is_addon();
+        let mut of_addon = Rollout::default();
+        let rollout = rollouts.get_mut(&workload).unwrap_or(&mut of_addon);
+        rollout.all.add(pod);
+        // A crash of an addon's Pod fails this node wherever the Pod runs, so an unstable Pod
+        // is recorded as already unready.
+        let is_unstable = is_addon
+            && (may_be_between_crashes(pod, soak, reconcile.now)
+                || is_crash_looping(pod, reconcile.now));
+        // The waits would never accept a crash loop, so they must not expect its Pod either.
+        let host = pod.node_name().and_then(|host| reconcile.nodes.get(host));
+        let is_crashing = may_crash_again(pod, host.map(AsRef::as_ref), reconcile.now);
+        if !pod.is_available() || is_unstable || is_crashing {
+            if pod.node_name().is_some()
+                && !is_awaited(&workload, pod)
+                && record.unready.len() < MAX_UNREADY
+            {
+                record.unready.insert(pod_id(pod));
+                rollout.add_already_unready(pod, timeout, reconcile.now);
             }
-            let mut of_addon = Rollout::default();
-            let rollout = rollouts.get_mut(&workload).unwrap_or(&mut of_addon);
-            rollout.all.add(pod);
-            // A crash of an addon's Pod fails this node wherever the Pod runs, so an unstable Pod
-            // is recorded as already unready.
-            let is_unstable = is_addon
-                && (may_be_between_crashes(pod, soak, reconcile.now)
-                    || is_crash_looping(pod, reconcile.now));
-            // The waits would never accept a crash loop, so they must not expect its Pod either.
-            let host = pod.node_name().and_then(|host| reconcile.nodes.get(host));
-            let is_crashing = may_crash_again(pod, host.map(AsRef::as_ref), reconcile.now);
-            if !pod.is_available() || is_unstable || is_crashing {
-                if pod.node_name().is_some()
-                    && !is_awaited(&workload, pod)
-                    && record.unready.len() < MAX_UNREADY
-                {
-                    record.unready.insert(pod_id(pod));
-                    rollout.add_already_unready(pod, timeout, reconcile.now);
-                }
-            } else if let Some(total) = totals.get_mut(&workload) {
-                *total += 1;
-                rollout.ready.add(pod);
-            } else if addons.len() < MAX_ADDONS {
-                *addons.entry(workload).or_default() += 1;
-            }
-        };
-        visit_pods(reconcile.context, Scope::Namespace(namespace), count).await?;
+        } else if let Some(total) = totals.get_mut(&workload) {
+            *total += 1;
+            rollout.ready.add(pod);
+        } else if addons.len() < MAX_ADDONS {
+            *addons.entry(workload).or_default() += 1;
+        }
+    };
+    let context = reconcile.context;
+    if with_addons {
+        visit::addons(context, unfinished(&mut count)).await?;
     }
+    visit::workloads(context, &mut Owners::default(), &others, unfinished(count)).await?;
     record.ready.extend(totals.into_iter().chain(addons));
     Ok(rollouts)
 }

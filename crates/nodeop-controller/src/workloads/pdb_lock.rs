@@ -35,12 +35,12 @@ pub(crate) async fn live_pdb_wait(
     pdbs: &BTreeSet<String>,
 ) -> Result<Option<StepOutcome>> {
     let mut wait = None;
-    let keep_none = |other: Node| {
+    let examine = |other: Node| {
         wait = wait.take().or_else(|| pdb_wait(node, &other, pdbs));
-        Ok(None)
+        Ok(())
     };
     let claimed = ListParams::default().labels(LABEL_OPERATION);
-    reconcile.context.list_filtered(&claimed, keep_none).await?;
+    reconcile.context.for_each(&claimed, examine).await?;
     Ok(wait)
 }
 

@@ -33,10 +33,12 @@ use operator_runtime::text::one_line;
 
 use super::counts::least;
 use super::inventory;
+use super::owners::{Desired, FAILED_CREATE, Owners};
 use super::pods::{is_finishing, is_steady, may_crash_again};
-use super::read::{Desired, FAILED_CREATE, Scope, desired, is_ignored, visit_all_pods};
+use super::read::is_ignored;
 use super::record::{RecordedWorkloads, raise};
 use super::unready::Cause;
+use super::visit;
 use super::workload::{ReadyCounts, Workload};
 use crate::annotations::claims::claimed_by;
 use crate::annotations::repair::needs_repair;
@@ -68,7 +70,7 @@ struct Replicas {
     newest: Option<SignedDuration>,
     /// `true` if a new Pod is starting without an error.
     is_starting: bool,
-    /// What the owner asks for. `None` if it was not read, or cannot be.
+    /// What the owner asks for. `None` if that does not matter, or cannot be read.
     desired: Option<u32>,
     /// The error that a Deployment gets for its new Pods.
     refusal: Option<String>,
@@ -390,8 +392,8 @@ fn reviewed(
     }
 }
 
-/// Counts the Pods of the workloads in `records` that are not ignored, with one list for each
-/// namespace. Reads an owner only if `needs_owner` says so for the workload's highest count.
+/// Counts the Pods of the workloads in `records` that are not ignored. What an owner wants counts
+/// only if `needs_owner` says so for the workload's highest count.
 async fn count(
     context: &Context,
     nodes: &BTreeMap<String, Arc<Node>>,
@@ -411,32 +413,24 @@ async fn count(
         .filter(|workload| !is_ignored(context, workload))
         .map(|workload| (workload.clone(), Replicas::default()))
         .collect();
-    let namespaces: BTreeSet<String> = counted
-        .keys()
-        .map(|workload| workload.namespace.clone())
-        .collect();
-    for namespace in &namespaces {
-        let add = |workload: Workload, pod: &Pod| {
-            if let Some(replicas) = counted.get_mut(&workload) {
-                let host = pod.node_name().and_then(|host| nodes.get(host));
-                replicas.add(pod, host.map(AsRef::as_ref), all.was_unready(pod), now);
-            }
-        };
-        visit_all_pods(context, Scope::Namespace(namespace), add).await?;
-    }
+    let workloads: BTreeSet<Workload> = counted.keys().cloned().collect();
+    let add = |workload: Workload, pod: &Pod| {
+        if let Some(replicas) = counted.get_mut(&workload) {
+            let host = pod.node_name().and_then(|host| nodes.get(host));
+            replicas.add(pod, host.map(AsRef::as_ref), all.was_unready(pod), now);
+        }
+    };
+    let mut owners = Owners::default();
+    visit::workloads(context, &mut owners, &workloads, add).await?;
     for (workload, &count) in &all.ready {
         if let Some(replicas) = counted.get_mut(workload)
             && needs_owner(replicas, count)
         {
-            replicas.desired = match desired(context, workload).await? {
+            replicas.desired = match owners.desired(context, workload).await? {
                 Desired::Nothing => Some(0),
-                Desired::Pods {
-                    replicas: desired,
-                    refusal,
-                    ..
-                } => {
-                    replicas.refusal = refusal;
-                    Some(desired)
+                Desired::Pods(wanted) => {
+                    replicas.refusal = wanted.refusal;
+                    Some(wanted.replicas)
                 }
                 Desired::Unknown => None,
             };

@@ -26,7 +26,7 @@ const MAX_KIND_LENGTH: usize = 63;
 const MAX_NAME_LENGTH: usize = 253;
 /// Label of a Deployment's Pods, whose value ends the name of their ReplicaSet.
 /// <https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#pod-template-hash-label>
-const LABEL_TEMPLATE_HASH: &str = "pod-template-hash";
+pub(super) const LABEL_TEMPLATE_HASH: &str = "pod-template-hash";
 
 /// The controller of some Pods, as `Kind namespace/name`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -227,16 +227,18 @@ impl Untrusted for Namespace {
 impl Untrusted for Deployment {
     const FIELDS: Fields = fields! {
         "metadata": METADATA,
-        "spec": {"replicas", "template": {"spec": {"nodeName", "containers": CONTAINER}}},
+        "spec": {
+            "replicas", "selector", "template": {"spec": {"nodeName", "containers": CONTAINER}},
+        },
         "status": {"replicas", "readyReplicas", "availableReplicas", "conditions": CONDITION},
     };
 }
 
-/// How many Pods a workload asks for, and where.
+/// How many Pods a workload asks for, which ones, and where.
 const WORKLOAD: Fields = fields! {
     "metadata": SHORT_METADATA,
     "spec": {
-        "replicas",
+        "replicas", "selector",
         "template": {"spec": {
             "nodeName", "nodeSelector", "tolerations",
             "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution"}},

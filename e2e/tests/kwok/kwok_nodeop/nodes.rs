@@ -7,7 +7,7 @@ use futures::future::join_all;
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{PersistentVolume, Pod, Service};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
@@ -161,6 +161,15 @@ async fn pod_with_local_volume_is_not_evicted() {
             },
         });
         objects::create(&volumes, volume).await;
+        let pvc = json!({
+            "metadata": {"name": name},
+            "spec": {
+                "accessModes": ["ReadWriteOnce"],
+                "resources": {"requests": {"storage": "1Gi"}},
+                "volumeName": format!("{}-{name}", world.name()),
+            },
+        });
+        world.create::<PersistentVolumeClaim>(pvc).await;
         let pod = json!({
             "metadata": {"name": name},
             "spec": {

@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_DO_NOT_DISRUPT};
 use api_types::nodeop::{NodeOp, NodeStep};
 use serde_json::json;
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::OnceCell;
 
 use super::*;
 use crate::annotations::claims::Owner;
+use crate::context::listings::Pass;
 use crate::observe::other_operations::OtherOperations;
 use crate::state::timeouts::ObservedTime;
 use crate::testing::{NODE_OP, World, cordon, node_path, parse};
@@ -41,8 +42,7 @@ async fn unmet_after(change: impl FnOnce(&World)) -> [Option<Unmet>; 2] {
         is_control_plane_pending: false,
         is_replaced: false,
         observed: ObservedTime::default(),
-        pdbs: Mutex::default(),
-        volumes: OnceCell::new(),
+        pass: Pass::start(),
         webhook_services: OnceCell::new(),
         pod_events: OnceCell::new(),
         missing_replicas: OnceCell::new(),

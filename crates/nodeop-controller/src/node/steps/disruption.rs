@@ -366,8 +366,9 @@ async fn claim_first(
         }
     }
     let plan = drain::plan(reconcile, node, None).await?;
-    let pdbs = plan.as_ref().map(DrainPlan::all_pdbs).unwrap_or_default();
-    if let Some(wait) = pdb_lock::cached_pdb_wait(reconcile, node, &pdbs) {
+    let busy_pdb_wait =
+        |plan: Option<&DrainPlan>| pdb_lock::cached_pdb_wait(reconcile, node, &plan?.all_pdbs());
+    if let Some(wait) = busy_pdb_wait(plan.as_ref()) {
         return Ok(Some(wait));
     }
     // This comes before the blockers of the plan: a PDB that protects the last replica is no error.
@@ -378,13 +379,16 @@ async fn claim_first(
             None => wait,
         }));
     }
+    let plan = drain::confirm(reconcile, node, None, plan).await?;
+    if let Some(wait) = busy_pdb_wait(plan.as_ref()) {
+        return Ok(Some(wait));
+    }
     let mut record = RecordedWorkloads::default();
     if let Some(plan) = plan {
         record.pdbs.clone_from(plan.staying_pdbs());
         record.protected = plan.protected_workloads();
         record.evicts_pinned = plan.evicts_pinned();
-        if let Some((_, why)) = plan.permanent_blocker() {
-            let message = format!("The drain cannot finish: {why}.");
+        if let Some(message) = plan.permanent_blocker() {
             let failure = StepOutcome::failed(FailureReason::DrainForbidden, message);
             return Ok(Some(failure));
         }

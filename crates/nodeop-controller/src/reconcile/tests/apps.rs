@@ -17,17 +17,28 @@ pub(super) fn pdb_path(app: &str) -> String {
     format!("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/{app}")
 }
 
+pub(super) fn pvc_path(name: &str) -> String {
+    format!("/api/v1/namespaces/shop/persistentvolumeclaims/{name}")
+}
+
+pub(super) fn attachment_path(volume: &str) -> String {
+    format!("/apis/storage.k8s.io/v1/volumeattachments/{volume}")
+}
+
 /// Adds a Ready Pod of the workload whose name precedes the `-` in its own.
 pub(super) fn add_pod(world: &World, kind: &str, name: &str, node: &str, changes: &Value) {
     let (app, _) = name.split_once('-').unwrap();
     let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": app, "uid": app,
         "controller": true});
-    let pod = json!({
+    let mut pod = json!({
         "metadata": {"name": name, "namespace": "shop", "uid": name, "labels": {"app": app},
             "ownerReferences": [owner], "creationTimestamp": world.now()},
         "spec": {"nodeName": node, "containers": []},
         "status": {"phase": "Running"},
     });
+    if kind == "Deployment" {
+        pod["metadata"]["labels"]["pod-template-hash"] = json!("first");
+    }
     world.put(&pod_path(name), with(pod, changes));
     set_pod_ready(world, name, true);
 }
@@ -35,7 +46,8 @@ pub(super) fn add_pod(world: &World, kind: &str, name: &str, node: &str, changes
 /// Adds a workload with the Pods `APP-0`, `APP-1` and so on, on these nodes.
 pub(super) fn deploy(world: &World, kind: &str, app: &str, nodes: &[&str], changes: &Value) {
     let owner = json!({"metadata": {"name": app, "namespace": "shop"},
-        "spec": {"replicas": nodes.len(), "template": {"spec": {}}}});
+        "spec": {"replicas": nodes.len(), "selector": {"matchLabels": {"app": app}},
+            "template": {"spec": {}}}});
     world.put(&owner_path(kind, app), owner);
     for (index, node) in nodes.iter().enumerate() {
         add_pod(world, kind, &format!("{app}-{index}"), node, changes);
@@ -140,16 +152,23 @@ pub(super) fn deploy_with_volume(world: &World, app: &str) {
     let pvc = json!({"name": "data", "persistentVolumeClaim": {"claimName": app}});
     let changes = with(pinned(), &json!({"spec": {"volumes": [pvc]}}));
     deploy(world, "ReplicaSet", app, &["a"], &changes);
-    let volume = json!({"metadata": {"name": app},
-        "spec": {"claimRef": {"namespace": "shop", "name": app}}});
-    world.put(&format!("/api/v1/persistentvolumes/{app}"), volume);
+    bind_volume(world, app, &json!({}));
+}
+
+/// Adds a PersistentVolume with these fields in its spec, and its PVC of the same name.
+pub(super) fn bind_volume(world: &World, name: &str, fields: &Value) {
+    let metadata = json!({"namespace": "shop", "name": name});
+    let spec = with(json!({"claimRef": metadata}), fields);
+    let volume = json!({"metadata": {"name": name}, "spec": spec});
+    world.put(&format!("/api/v1/persistentvolumes/{name}"), volume);
+    let pvc = json!({"metadata": metadata, "spec": {"volumeName": name}});
+    world.put(&pvc_path(name), pvc);
 }
 
 pub(super) fn attach(world: &World, volume: &str) {
     let attachment = json!({"metadata": {"name": volume}, "spec": {"attacher": "csi",
         "nodeName": "a", "source": {"persistentVolumeName": volume}}});
-    let path = format!("/apis/storage.k8s.io/v1/volumeattachments/{volume}");
-    world.put(&path, attachment);
+    world.put(&attachment_path(volume), attachment);
 }
 
 pub(super) fn add_unready_pod(world: &World, kind: &str, name: &str, node: &str) {

@@ -204,10 +204,7 @@ mod last_ready_pod {
                 &["a", "a"],
                 &json!({"spec": {"volumes": [pvc]}}),
             );
-            let volume = json!({"metadata": {"name": "data"},
-                "spec": {"accessModes": [mode],
-                    "claimRef": {"namespace": "shop", "name": "data"}}});
-            world.put("/api/v1/persistentvolumes/data", volume);
+            bind_volume(&world, "data", &json!({"accessModes": [mode]}));
             settle(&mut world).await;
             assert_eq!(exists(&world, "web-1"), stays, "{kind}, {mode}, {attached}");
         }

@@ -69,15 +69,6 @@ async fn workload_stays(kind: &str, replicas: usize, changes: &Value) -> bool {
     stays(&mut world).await
 }
 
-fn put_volume(world: &World, source: &Value) {
-    let spec = with(
-        json!({"claimRef": {"namespace": "shop", "name": "data"}}),
-        source,
-    );
-    let volume = json!({"metadata": {"name": "data"}, "spec": spec});
-    world.put("/api/v1/persistentvolumes/data", volume);
-}
-
 /// The volumes are laid out as in the charts that the labels name.
 #[tokio::test(start_paused = true)]
 async fn workloads_without_persistence_stay() {
@@ -168,7 +159,7 @@ async fn host_path_behind_pvc_keeps_pod() {
         let mut world = cluster();
         let changes = mounting(&[pvc(&["/data"])]);
         deploy(&world, "Deployment", "app", &["a"], &changes);
-        put_volume(&world, &source);
+        bind_volume(&world, "data", &source);
         assert_eq!(stays(&mut world).await, expected, "{source}");
     }
 }
@@ -263,7 +254,7 @@ async fn pod_frees_volume_that_storage_awaits() {
         let mut world = cluster();
         let changes = mounting(&[pvc(&["/config"]), host("/dev/ttyUSB0", &["/dev/ttyUSB0"])]);
         deploy(&world, "StatefulSet", "app", &["a"], &changes);
-        put_volume(&world, &json!({}));
+        bind_volume(&world, "data", &json!({}));
         attach(&world, "data");
         if has_storage_pod {
             deploy_managed(&world, "engine", "a");

@@ -66,7 +66,7 @@ async fn names_pdbs_that_drain_would_await() {
         (
             json!({}),
             "blockers",
-            ("DrainBlocked", "until more of its Pods are Ready"),
+            ("DrainBlocked", "until more of its Pods are Ready). Repair"),
         ),
         (
             owned_by_custom_resource(),
@@ -238,7 +238,16 @@ async fn names_closed_window_and_blocking_pdb() {
         .iter()
         .map(|blocker| &*blocker.reason)
         .collect();
-    assert_eq!(found, ["WindowClosed", "DrainBlocked"]);
+    assert_eq!(found, ["WindowClosed", "DrainForbidden"]);
+    let message = &preview.blockers[1].message;
+    assert!(
+        message.starts_with("The drain cannot finish: 1 Pod: shop/web"),
+        "{message}"
+    );
+    assert!(
+        message.ends_with("add a replica, or delete the Pod."),
+        "{message}"
+    );
     assert_progressing(&world, Reason::Paused, "");
 }
 
