@@ -18,6 +18,7 @@ use operator_runtime::names::is_object_name;
 use operator_runtime::{shutdown, untrusted};
 use serde_json::Value;
 
+use crate::client::last_read::LastRead;
 use crate::client::{gzip, kubeconfig};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
@@ -45,6 +46,7 @@ pub(crate) struct Connection {
     namespace: String,
     permissions: Permissions,
     flags: ConnectionFlags,
+    last_read: LastRead,
 }
 
 impl Connection {
@@ -121,6 +123,7 @@ impl Connection {
             clients: Clients::from_config(config)?,
             permissions,
             flags: flags.clone(),
+            last_read: LastRead::default(),
         })
     }
 
@@ -137,6 +140,7 @@ impl Connection {
             namespace: "default".to_owned(),
             permissions,
             flags: ConnectionFlags::default(),
+            last_read: LastRead::default(),
         }
     }
 
@@ -190,6 +194,18 @@ impl Connection {
     /// Returns an untyped API in the namespace. Our types would add fields that a manifest omits.
     pub(crate) fn dynamic(&self, resource: &ApiResource) -> Api<DynamicObject> {
         Api::namespaced_with(self.clients.api.clone(), &self.namespace, resource)
+    }
+
+    /// Returns an operation or a build in the namespace, or `None` if it does not exist.
+    pub(crate) async fn get(
+        &self,
+        kind: ObjectKind,
+        name: &str,
+    ) -> anyhow::Result<Option<DynamicObject>> {
+        let api = self.dynamic(&kind.api_resource());
+        let what = format!("get {}/{name}", kind.resource());
+        self.call_if_exists(what, self.last_read.get(&api, name))
+            .await
     }
 
     /// Returns all nodes of the cluster.

@@ -79,11 +79,7 @@ pub(crate) async fn unparsed(
     if !is_object_name(name) {
         return Ok(None);
     }
-    let api = connection.dynamic(&kind.api_resource());
-    let what = format!("get {}/{name}", kind.resource());
-    connection
-        .call_if_exists(what, untrusted::get_whole(&api, name))
-        .await
+    connection.get(kind, name).await
 }
 
 /// Returns the first object of `kinds` that has this name. Skips kinds that the user may not read,
