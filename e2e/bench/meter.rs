@@ -20,7 +20,7 @@ use kube::client::Body;
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::objects::{DIGEST, tag};
+use crate::objects::{DIGEST, release, tag};
 
 /// The round trip from the API server to a kubelet.
 const LOG_DELAY: Duration = Duration::from_millis(50);
@@ -120,6 +120,9 @@ async fn respond(
     let text = if path.ends_with("/log") {
         sleep(LOG_DELAY).await;
         "6.12.0\n".to_owned()
+    } else if path.ends_with("/kairos-init/tags/list") {
+        // Every tag has the same digest, so this release counts as approved.
+        json!({"tags": ["latest", release(tags - 1)]}).to_string()
     } else if path.ends_with("/tags/list") {
         json!({"tags": (0..tags).map(tag).collect::<Vec<_>>()}).to_string()
     } else if path.starts_with("/v2/") {

@@ -34,9 +34,15 @@ const IMAGES_IN_CLUSTER: u64 = 150;
 const IMAGES_ON_NODE: usize = 34;
 const VARIABLES: usize = 5;
 
-/// Returns the tag of a patch release. The nodes run release 0.
+/// Returns the version of a patch release. The nodes run release 0.
+pub(crate) fn release(patch: usize) -> String {
+    format!("v4.7.{patch}")
+}
+
+/// Returns the tag of a patch release.
 pub(crate) fn tag(patch: usize) -> String {
-    format!("v0.6.3-standard-amd64-generic-v4.7.{patch}-k3s-v1.34.3-k3s1")
+    let release = release(patch);
+    format!("v0.6.3-standard-amd64-generic-{release}-k3s-v1.34.3-k3s1")
 }
 
 /// Returns the image that upgrades install.
