@@ -25,6 +25,8 @@ use crate::state::operation::{Kind, Operation};
 const MAX_LABEL_BYTES: usize = 63;
 /// Label that Kubernetes sets on the Pods of a Job.
 const LABEL_JOB: &str = "batch.kubernetes.io/job-name";
+/// Keeps the URL of a list below 8 KiB, which is the limit of many proxies.
+const MAX_JOBS_PER_LIST: usize = 100;
 /// Longer lines are split.
 const MAX_LINE_BYTES: u64 = 1024 * 1024;
 /// How often a log is reopened without new output. The client drops a stream after two minutes of
@@ -89,12 +91,35 @@ pub(crate) async fn sources(
 }
 
 /// Returns the logs of the commands that have started, oldest first.
-pub(crate) async fn operation_sources(
+async fn operation_sources(
     connection: &Connection,
     operation: &Operation,
 ) -> anyhow::Result<Vec<Source>> {
     let pods = pods_of(connection, operation.name()).await?;
-    Ok(logs(operation, &pods)
+    Ok(command_sources(operation, &pods))
+}
+
+/// Like [`operation_sources`], but reads only the Pods of these nodes.
+pub(crate) async fn node_sources(
+    connection: &Connection,
+    operation: &Operation,
+    nodes: impl IntoIterator<Item = &String>,
+) -> anyhow::Result<Vec<Source>> {
+    let entries = &operation.status.node_statuses;
+    let jobs: Vec<&str> = nodes
+        .into_iter()
+        .filter_map(|node| entries.get(node)?.job_name.as_deref())
+        .collect();
+    let mut pods = Vec::new();
+    for some in jobs.chunks(MAX_JOBS_PER_LIST) {
+        let selector = format!("{LABEL_JOB} in ({})", some.join(","));
+        pods.extend(list_pods(connection, &selector).await?);
+    }
+    Ok(command_sources(operation, &pods))
+}
+
+fn command_sources(operation: &Operation, pods: &[Pod]) -> Vec<Source> {
+    logs(operation, pods)
         .into_iter()
         .map(|(node, pod)| Source {
             label: node.to_owned(),
@@ -103,12 +128,16 @@ pub(crate) async fn operation_sources(
             pod_uid: None,
             container: CONTAINER_NAME.to_owned(),
         })
-        .collect())
+        .collect()
 }
 
 async fn pods_of(connection: &Connection, node_op: &str) -> anyhow::Result<Vec<Pod>> {
     let label = cut_with_hash(node_op, MAX_LABEL_BYTES);
-    let selector = ListParams::default().labels(&format!("{LABEL_NODEOP}={label}"));
+    list_pods(connection, &format!("{LABEL_NODEOP}={label}")).await
+}
+
+async fn list_pods(connection: &Connection, selector: &str) -> anyhow::Result<Vec<Pod>> {
+    let selector = ListParams::default().labels(selector);
     let api: Api<Pod> = connection.api();
     connection
         .call("list Pods", untrusted::list(&api, &selector))
@@ -292,7 +321,9 @@ fn has_started(pod: &Pod) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use fake_apiserver::{ApiServer, Reply};
+    use std::sync::{Arc, Mutex};
+
+    use fake_apiserver::{ApiServer, Objects, Reply};
     use serde_json::json;
 
     use super::*;
@@ -328,6 +359,28 @@ mod tests {
         ];
         let expected = ["first", "second"].map(|pod| ("worker-1", pod.to_owned()));
         assert_eq!(logs(&operation("Running", &nodes), &pods), expected);
+    }
+
+    #[tokio::test]
+    async fn pods_of_other_nodes_are_not_read() {
+        let names: Vec<String> = (0..250).map(|number| format!("n{number}")).collect();
+        let mut objects = Objects::default();
+        let mut entries = Vec::new();
+        for name in &names {
+            let mut entry = node("Completed", "");
+            entry.job_name = Some(format!("op-{name}"));
+            entries.push((name.clone(), entry));
+            let pod = pod(name, &format!("op-{name}"), "running", 1);
+            objects.write("POST", "/api/v1/namespaces/default/pods", json!(pod));
+        }
+        let operation = operation("Running", &entries);
+        let server = ApiServer::with(&Arc::new(Mutex::new(objects)));
+        let connection = Connection::with_client(server.client(), PERMISSIONS);
+        let read = async |nodes| node_sources(&connection, &operation, nodes).await.unwrap();
+        assert_eq!(read(&names[7..8]).await[0].label, "n7");
+        let one = server.sent_bytes();
+        assert_eq!(read(&names).await.len(), names.len());
+        assert!(server.sent_bytes() > 100 * one, "{one}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::client::connection::Connection;
 use crate::client::follow::Follower;
-use crate::client::pod_logs::{self, Source};
+use crate::client::pod_logs;
 use crate::client::upgrades;
 use crate::client::watch::watch;
 use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags, object_name};
@@ -286,9 +286,8 @@ async fn follow(
             .map(|(name, _)| name.clone())
             .collect();
         if finished.len() > shown.len() {
-            let mut sources = pod_logs::operation_sources(connection, &operation).await?;
-            sources
-                .retain(|Source { label, .. }| finished.contains(label) && !shown.contains(label));
+            let nodes = finished.difference(&shown);
+            let sources = pod_logs::node_sources(connection, &operation, nodes).await?;
             pod_logs::print_in_order(connection, futures::stream::iter(sources)).await?;
             shown = finished;
         }
