@@ -9,6 +9,8 @@
 //! - It runs in a background task, so that slow checks do not occupy the reconcile workers.
 //! - Once it has proven slow, it queues only with other slow checks; see `Slots`.
 //!
+//! A check can fail for days. While the same object stays unhealthy, only that object is read.
+//!
 //! Uses no other directory.
 
 pub mod evaluator;
@@ -134,6 +136,8 @@ struct CachedHealth {
     expires: Instant,
     /// The slot in which the next run starts.
     speed: Speed,
+    /// The check of the one object that the next run reads first.
+    culprit: Option<Box<HealthCheck>>,
 }
 
 impl Run {
@@ -225,6 +229,7 @@ impl HealthChecks {
         }
         let last = latest.and_then(Run::outcome);
         let speed = last.as_ref().map_or(Speed::Fast, |last| last.speed);
+        let culprit = last.as_ref().and_then(|last| last.culprit.clone());
         let meanwhile = match last.map(|ended| ended.health) {
             Some(failed @ Health::Failed(_)) => failed,
             _ => Health::Pending,
@@ -243,7 +248,7 @@ impl HealthChecks {
         let evaluator = self.evaluator.clone();
         let slots = Arc::clone(&self.slots);
         tokio::spawn(async move {
-            let outcome = run_checks(&requests, &evaluator, &slots, speed, &checks).await;
+            let outcome = run_checks(&requests, &evaluator, &slots, speed, culprit, &checks).await;
             sender.send_replace(Some(outcome));
         });
         Some((outcome, now))
@@ -256,23 +261,31 @@ async fn run_checks(
     evaluator: &Evaluator,
     slots: &Slots,
     speed: Speed,
+    culprit: Option<Box<HealthCheck>>,
     checks: &[HealthCheck],
 ) -> CachedHealth {
-    let within_limits = |health| CachedHealth {
+    let within_limits = |health, culprit| CachedHealth {
         health,
         expires: Instant::now() + INTERVAL,
         speed: Speed::Fast,
+        culprit,
     };
+    if let Some(check) = culprit
+        && let Err(Failure::Unhealthy { message, culprit }) =
+            run_in_slot(requests, evaluator, slots, speed, &check).await
+    {
+        return within_limits(Health::Failed(message), Some(culprit));
+    }
     for check in checks {
-        // On a busy machine, this deadline comes before the limit of CPU time.
-        let start = || timeout(CHECK_TIMEOUT, read::run_check(requests, evaluator, check));
-        let result = slots.run(speed, start).await.unwrap_or_else(|_| {
-            let limit = format!("{} s", CHECK_TIMEOUT.as_secs());
-            Err(Failure::LimitExceeded(limit))
-        });
-        match result {
+        match run_in_slot(requests, evaluator, slots, speed, check).await {
             Ok(()) => {}
-            Err(Failure::NotPassing(message)) => return within_limits(Health::Failed(message)),
+            Err(Failure::NotPassing(message)) => {
+                return within_limits(Health::Failed(message), None);
+            }
+            Err(Failure::Unhealthy { message, culprit }) => {
+                let culprit = check.name.is_none().then_some(culprit);
+                return within_limits(Health::Failed(message), culprit);
+            }
             Err(Failure::LimitExceeded(limit)) => {
                 let message = format!(
                     "Health check of {}: the expression needs more than {limit}. Simplify it, or \
@@ -283,11 +296,27 @@ async fn run_checks(
                     health: Health::Failed(message),
                     expires: Instant::now() + INTERVAL_AFTER_LIMIT,
                     speed: Speed::Slow,
+                    culprit: None,
                 };
             }
         }
     }
-    within_limits(Health::Passed)
+    within_limits(Health::Passed, None)
+}
+
+async fn run_in_slot(
+    requests: &Requests,
+    evaluator: &Evaluator,
+    slots: &Slots,
+    speed: Speed,
+    check: &HealthCheck,
+) -> Result<(), Failure> {
+    // On a busy machine, this deadline comes before the limit of CPU time.
+    let start = || timeout(CHECK_TIMEOUT, read::run_check(requests, evaluator, check));
+    slots.run(speed, start).await.unwrap_or_else(|_| {
+        let limit = format!("{} s", CHECK_TIMEOUT.as_secs());
+        Err(Failure::LimitExceeded(limit))
+    })
 }
 
 #[cfg(test)]

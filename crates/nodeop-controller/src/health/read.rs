@@ -28,6 +28,11 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) enum Failure {
     /// Contains the message for the status.
     NotPassing(String),
+    /// One object is unhealthy. `culprit` is the same check for only that object.
+    Unhealthy {
+        message: String,
+        culprit: Box<HealthCheck>,
+    },
     /// Contains the limit, such as `3 s of CPU time`.
     LimitExceeded(String),
 }
@@ -87,17 +92,36 @@ pub(super) async fn run_check(
     if let Err(error) = reader.send_objects(&resource, &mut evaluation).await {
         return Err(Failure::NotPassing(explain(&error, &target, &resource)));
     }
-    match evaluation.finish().await.map_err(evaluator_failed)? {
-        CheckResult::Passed => Ok(()),
-        CheckResult::False { object } => Err(Failure::NotPassing(format!(
-            "Waiting for {kind} {object}: {} is false. Repair that object, or edit \
-             spec.healthChecks.",
-            check.expression
-        ))),
-        CheckResult::Error { object, message } => Err(Failure::NotPassing(format!(
-            "Health check of {kind} {object}: {message}."
-        ))),
-        CheckResult::LimitExceeded(limit) => Err(Failure::LimitExceeded(limit)),
+    let (message, object) = match evaluation.finish().await.map_err(evaluator_failed)? {
+        CheckResult::Passed => return Ok(()),
+        CheckResult::LimitExceeded(limit) => return Err(Failure::LimitExceeded(limit)),
+        CheckResult::False { object } => {
+            let message = format!(
+                "Waiting for {kind} {object}: {} is false. Repair that object, or edit \
+                 spec.healthChecks.",
+                check.expression
+            );
+            (message, object)
+        }
+        CheckResult::Error { object, message } => (
+            format!("Health check of {kind} {object}: {message}."),
+            object,
+        ),
+    };
+    let culprit = Box::new(for_object(check, &object));
+    Err(Failure::Unhealthy { message, culprit })
+}
+
+/// Narrows a check to one object, which is `NAMESPACE/NAME` or `NAME`.
+fn for_object(check: &HealthCheck, object: &str) -> HealthCheck {
+    let (namespace, name) = match object.split_once('/') {
+        Some((namespace, name)) => (Some(namespace), name),
+        None => (None, object),
+    };
+    HealthCheck {
+        namespace: namespace.map(str::to_owned),
+        name: Some(name.to_owned()),
+        ..check.clone()
     }
 }
 

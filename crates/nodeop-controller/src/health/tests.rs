@@ -105,6 +105,45 @@ async fn slow_checks_run_once_in_background() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn failing_check_reads_only_its_unhealthy_object() {
+    let clusters = Arc::new(Mutex::new(vec![
+        cluster("main", "HEALTH_WARN"),
+        cluster("other", "HEALTH_WARN"),
+    ]));
+    let stored = Arc::clone(&clusters);
+    let (requests, server) = server(move |call| {
+        let stored = stored.lock();
+        if call.path.ends_with("/cephclusters") {
+            return (200, json!({"metadata": {}, "items": *stored}));
+        }
+        stored
+            .iter()
+            .find(|object| object["metadata"]["name"] == call.name())
+            .map_or(rejection(404), |object| (200, object.clone()))
+    });
+    let checks = HealthChecks::default();
+    let all = [check("CephCluster", None, None)];
+    let next_result = async || {
+        tokio::time::advance(INTERVAL).await;
+        let health = checks.result(&requests, &all).await;
+        let paths = server.paths();
+        let lists = paths.iter().filter(|path| path.ends_with("/cephclusters"));
+        (health, lists.count())
+    };
+    let (first, _) = next_result().await;
+    assert!(matches!(&first, Health::Failed(why) if why.contains("rook-ceph/main")));
+    for _ in 0..5 {
+        assert_eq!(next_result().await, (first.clone(), 1));
+    }
+    // The recovery of that object says nothing about the others, and neither does its deletion.
+    clusters.lock()[0] = cluster("main", "HEALTH_OK");
+    let second = next_result().await;
+    assert!(matches!(&second, (Health::Failed(why), 2) if why.contains("rook-ceph/other")));
+    clusters.lock().pop();
+    assert_eq!(next_result().await, (Health::Passed, 3));
+}
+
+#[tokio::test(start_paused = true)]
 async fn fast_check_overtakes_slow_checks() {
     // A list without an end runs until the deadline of its check.
     let endless = json!({"metadata": {"continue": "more"}, "items": [cluster("a", "HEALTH_OK")]});
