@@ -325,6 +325,13 @@ impl Timeouts<'_> {
                 Timeout::Deadline(Timer::Restore, restore, expiry)
             }
             Some(WaitReason::FallbackPending) if step == NodeStep::Verifying => self.for_step(step),
+            // The node is Ready in its old boot, where the watchdog counts no time. The wait for
+            // the restore follows this one.
+            Some(WaitReason::PodRejected | WaitReason::PodNotStarting)
+                if step == NodeStep::Rebooting =>
+            {
+                return Some(self.for_step(step));
+            }
             _ => self.for_wait(step, reason),
         };
         Some(match timeout {

@@ -25,8 +25,9 @@ const POD_START_SECONDS: u32 = 120;
 
 const EXCEPTIONS: &str = include_str!("exceptions.txt");
 /// Cases of the full table that have shown a bug in a controller, and so run on every change.
-const REGRESSIONS: [&str; 13] = [
+const REGRESSIONS: [&str; 14] = [
     "Configure/Pair/Worker/CommandStopsKubelet/Running+2:DenyHostPid",
+    "Configure/Servers/ControlPlane/ChangeLosesGateway/AwaitingReboot+0:ExceedQuota",
     "Reboot/Pair/ControlPlane/Failed+2:Restore",
     "Upgrade/Four/Worker/SlowStart/Draining+0:InjectFailingInit",
     "Upgrade/Four/Worker/SlowStart/Draining+2:UnreliableRequests",
