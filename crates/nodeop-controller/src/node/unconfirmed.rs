@@ -103,7 +103,8 @@ pub(crate) async fn resolve(
     };
     let container = state(&pod, CONTAINER_NAME);
     let exit = container.and_then(|container| container.terminated.as_ref());
-    match exit.filter(|_| !is_lost(&pod)) {
+    match exit {
+        Some(_) if is_lost(&pod) => {}
         Some(exit) if exit.exit_code == 0 => return Ok(Progress::Resolved(result(exit).text)),
         // Any other code is not the agent's.
         Some(exit) if exit.exit_code == 1 => {

@@ -173,9 +173,12 @@ async fn read_owner<K: Namespaced>(
     node_op: &NodeOp,
     name: Option<&str>,
 ) -> Result<Option<Stored<K>>> {
-    let Some(name) = name.filter(|_| !node_op.owner_references().is_empty()) else {
+    let Some(name) = name else {
         return Ok(None);
     };
+    if node_op.owner_references().is_empty() {
+        return Ok(None);
+    }
     let namespace = node_op.namespace().unwrap_or_default();
     let found = stored::read::<K>(&context.requests, &namespace, name).await?;
     Ok(found.filter(|found| {
