@@ -201,7 +201,8 @@ async fn updater_takes_only_releases_that_cosign_has_signed() {
     for (name, tag) in [("versions", "1.0.0"), ("moving", "stable")] {
         let spec = json!({"image": format!("{repository}:{tag}")});
         objects::create(&upgrades, json!({"metadata": {"name": name}, "spec": spec})).await;
-        objects::patch_status(&upgrades, name, json!({"phase": "Completed"})).await;
+        let status = json!({"phase": "Completed", "observedGeneration": 1});
+        objects::patch_status(&upgrades, name, status).await;
     }
     let registry = format!("--registry=http://{}/kairos", fixture.port.address);
     let key = format!("--signed-by={}", fixture.read("ours.pub"));
