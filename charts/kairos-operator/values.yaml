@@ -188,7 +188,7 @@ autoUpdate:
   mirror: ""
   # Who has to sign a release with cosign: a repository such as https://github.com/OWNER/NAME, the text of
   # a public key, or none. Defaults to Kairos for an image below quay.io/kairos, and otherwise to none.
-  signedBy: ""
+  signedBy: null
   # Name of a Secret of type kubernetes.io/dockerconfigjson for the registry, in the chart's namespace.
   credentialsSecret: ""
   # Name of a ConfigMap with the registry's CA certificates in the key ca.crt, in the chart's namespace.

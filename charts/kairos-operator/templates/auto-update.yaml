@@ -120,11 +120,14 @@ spec:
             {{- if $own.caConfigMap }}
             - --ca-file=/registry/ca.crt
             {{- end }}
-            {{- with $own.signedBy }}
-            {{- if contains "PRIVATE KEY" . }}
+            {{- /* An empty file must not turn the verification off. */}}
+            {{- if kindIs "string" $own.signedBy }}
+            {{- if contains "PRIVATE KEY" $own.signedBy }}
             {{- fail "autoUpdate.signedBy must be the public key, cosign.pub" }}
+            {{- else if not (regexMatch `(?i)BEGIN PUBLIC KEY|^\W*(none|https://github\.com/\S+)\s*$` $own.signedBy) }}
+            {{- fail "autoUpdate.signedBy must be https://github.com/OWNER/REPOSITORY, none, or the text of cosign.pub, as with --set-file" }}
             {{- end }}
-            - {{ printf "--signed-by=%s" . | quote }}
+            - {{ printf "--signed-by=%s" $own.signedBy | quote }}
             {{- end }}
             env:
             {{- $env := prepend ($own.extraEnv | default list) (dict "name" "DOCKER_CONFIG" "value" "/registry") }}

@@ -62,8 +62,8 @@ pub(crate) struct LatestFlags {
     #[arg(long, value_name = "FILE", conflicts_with = "image")]
     ca_file: Option<String>,
     /// With --latest, who has to sign a release with cosign: the URL of a repository on GitHub, the
-    /// text of a public key, or none. Defaults to Kairos for an image below quay.io/kairos, and to
-    /// none for any other.
+    /// text of one or more public keys, or none. Defaults to Kairos for an image below
+    /// quay.io/kairos, and to none for any other.
     #[arg(long, value_name = "SIGNER", conflicts_with = "image")]
     #[arg(allow_hyphen_values = true)]
     signed_by: Option<String>,
@@ -239,10 +239,14 @@ impl<'a> Source<'a> {
                     *image = format!("{image}@{digest}");
                 }
             }
-            let offer = match found {
+            let mut offer = match found {
                 Ok(newer @ Offer::Newer(_)) => newer,
                 nothing_newer => self.follow_own_tag(channel, &tags, nothing_newer).await?,
             };
+            if unverified.is_some() && matches!(offer, Offer::Nothing(_)) {
+                let repository = self.repository;
+                offer = Offer::Nothing(format!("No newer release of {repository} is verified."));
+            }
             return Ok(Lookup {
                 retagged,
                 unverified,
@@ -269,8 +273,8 @@ impl<'a> Source<'a> {
             .map_err(|error| {
                 anyhow!(
                     "{image} is not installed: {}. Each run checks it again. If the signature is \
-                     not just late, check who can push to the repository, and the Helm value \
-                     autoUpdate.signedBy.",
+                     not just late, check who can push to the repository, and the signer in \
+                     --signed-by or the Helm value autoUpdate.signedBy.",
                     one_line(&format!("{error:#}")).trim_end_matches('.')
                 )
             })?;

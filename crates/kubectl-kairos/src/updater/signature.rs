@@ -26,12 +26,14 @@ const GITHUB: &str = "https://github.com/";
 const GITHUB_ISSUER: &str = "https://token.actions.githubusercontent.com";
 /// The repository whose workflows sign the images of Kairos, since v4.3.0.
 const KAIROS: &str = "https://github.com/kairos-io/kairos";
+const END_OF_KEY: &str = "-----END PUBLIC KEY-----";
 
 /// Who has to sign a release.
 pub(super) enum Signer {
     /// The URL of a repository on GitHub in lower case, whose workflows sign without a key.
     Repository(String),
-    Key(VerificationKey),
+    /// Any of these, so that a key can be replaced without a gap.
+    Keys(Vec<VerificationKey>),
 }
 
 /// What a signature has to name.
@@ -47,15 +49,15 @@ impl Signer {
     /// `repository` is that of `spec.image`, with its registry.
     pub(super) fn choose(flag: Option<&str>, repository: &str) -> anyhow::Result<Option<Self>> {
         provider::install();
-        // Helm's --set-file keeps a byte order mark and the end of the line.
-        let text = api_types::text::decode(flag.unwrap_or_default().as_bytes())?;
-        let text = text.trim();
-        let url = text.to_ascii_lowercase();
-        if text.is_empty() {
+        let Some(flag) = flag else {
             let repository = repository.to_ascii_lowercase().replace(":443/", "/");
             let is_official = repository.starts_with(&format!("{PUBLISHER}/"));
             return Ok(is_official.then(|| Self::Repository(KAIROS.to_owned())));
-        }
+        };
+        // Helm's --set-file keeps a byte order mark and the end of the line.
+        let text = api_types::text::decode(flag.as_bytes())?;
+        let text = text.trim();
+        let url = text.to_ascii_lowercase();
         if url == "none" {
             return Ok(None);
         }
@@ -67,13 +69,22 @@ impl Signer {
             return Ok(Some(Self::Repository(url.to_owned())));
         }
         // The error must not quote the text, which may be a private key.
-        let key = DerPublicKey::from_pem(text).ok().with_context(|| {
-            format!(
-                "--signed-by has to be {GITHUB}OWNER/REPOSITORY, the text of cosign.pub, or none"
-            )
-        })?;
-        let key = VerificationKey::from_spki(&key).context("--signed-by has an unusable key")?;
-        Ok(Some(Self::Key(key)))
+        let invalid = format!(
+            "--signed-by has to be {GITHUB}OWNER/REPOSITORY, the text of cosign.pub, or none"
+        );
+        let mut keys = Vec::new();
+        for block in text.split_inclusive(END_OF_KEY) {
+            // Quotes may surround the text.
+            if block.contains(char::is_alphanumeric) {
+                let key = DerPublicKey::from_pem(block)
+                    .ok()
+                    .context(invalid.clone())?;
+                let key = VerificationKey::from_spki(&key);
+                keys.push(key.context("--signed-by has an unusable key")?);
+            }
+        }
+        ensure!(!keys.is_empty(), invalid);
+        Ok(Some(Self::Keys(keys)))
     }
 
     /// Returns `true` for the signer of the official images.
@@ -96,8 +107,8 @@ impl Signer {
             .min_by_key(Result::is_err)
             .with_context(|| {
                 format!(
-                    "it has no signature in the format of cosign 3, for which a mirror also needs \
-                     the tag {}",
+                    "it has no signature. Sign it with cosign 3 or later. A mirror also needs the \
+                     tag {}",
                     referrers_tag(claim.digest)
                 )
             })?
@@ -130,10 +141,13 @@ impl Signer {
             .context("its signature is that of another image")?;
         match self {
             // `verify` would demand a timestamp or a log entry, which an air gap cannot get.
-            Self::Key(key) => {
-                key.verify(envelope.pae(), &envelope.signature.sig)
-                    .ok()
-                    .context("it is not signed with the configured key")?;
+            Self::Keys(keys) => {
+                let signature = &envelope.signature.sig;
+                ensure!(
+                    keys.iter()
+                        .any(|key| key.verify(envelope.pae(), signature).is_ok()),
+                    "it is not signed with the configured key"
+                );
                 let release = format!("{}:{}", claim.name, claim.tag);
                 ensure!(
                     subject["annotations"]["release"] == release,
@@ -143,6 +157,10 @@ impl Signer {
             }
             // The identity is the file of a workflow, which other repositories can call too.
             Self::Repository(url) => {
+                ensure!(
+                    bundle.signing_certificate().is_some(),
+                    "it is signed with a key, and not by a workflow of {url}"
+                );
                 let policy = VerificationPolicy::any_identity().require_issuer(GITHUB_ISSUER);
                 let verified = verify(Sha256Hash::from_hex(hex)?, &bundle, &policy, root)
                     .context("its signature is not valid")?;
@@ -204,7 +222,7 @@ mod tests {
     fn only_official_images_imply_signer() {
         for (flag, repository, expected) in [
             (None, "quay.io/kairos/hadron", Some(true)),
-            (Some(""), "Quay.io:443/kairos/hadron", Some(true)),
+            (None, "Quay.io:443/kairos/hadron", Some(true)),
             (Some("none"), "quay.io/kairos/hadron", None),
             (None, "quay.io/kairos-fans/hadron", None),
             (None, "example.com/kairos/hadron", None),
@@ -228,7 +246,17 @@ mod tests {
     #[test]
     fn invalid_signer_is_not_quoted() {
         let private = rcgen::KeyPair::generate().unwrap().serialize_pem();
-        for flag in ["false", "cosign.pub", "https://github.com/me", &private] {
+        let pair = rcgen::KeyPair::generate().unwrap().public_key_pem() + &private;
+        // A shell passes an empty text for `$(cat MISSING)`.
+        for flag in [
+            "false",
+            "cosign.pub",
+            "https://github.com/me",
+            &private,
+            &pair,
+            "",
+            "\n",
+        ] {
             let error = Signer::choose(Some(flag), "a.io/b").err().unwrap();
             let error = format!("{error:#}");
             assert!(
@@ -267,7 +295,7 @@ mod tests {
             (GITHUB_ISSUER, KAIROS, "refs/heads/master", "stable", false),
         ] {
             let bundle = sigstore.sign(&signature, issuer, repository, git_ref);
-            let checked = check("", &bundle, tag, &sigstore.root());
+            let checked = check(KAIROS, &bundle, tag, &sigstore.root());
             assert_eq!(
                 checked.is_ok(),
                 is_valid,
@@ -281,17 +309,17 @@ mod tests {
         let sigstore = Sigstore::new();
         let sign = |statement: &Value| sigstore.sign(statement, GITHUB_ISSUER, KAIROS, RELEASE);
         let bundle = sign(&statement(&digest(1), ""));
-        let signer = check("", &bundle, TAG, &sigstore.root());
+        let signer = check(KAIROS, &bundle, TAG, &sigstore.root());
         assert_eq!(signer, Ok(format!("{KAIROS} for {RELEASE}")));
         for root in [PUBLIC_ROOT, &Sigstore::new().root()] {
-            assert!(check("", &bundle, TAG, root).is_err());
+            assert!(check(KAIROS, &bundle, TAG, root).is_err());
         }
         let mut unlogged = bundle.clone();
         unlogged["verificationMaterial"]["tlogEntries"] = json!([]);
         let mut forged = sign(&statement(&digest(2), ""));
         forged["dsseEnvelope"]["payload"] = bundle["dsseEnvelope"]["payload"].clone();
         for bundle in [unlogged, forged] {
-            assert!(check("", &bundle, TAG, &sigstore.root()).is_err());
+            assert!(check(KAIROS, &bundle, TAG, &sigstore.root()).is_err());
         }
     }
 
@@ -327,6 +355,25 @@ mod tests {
             assert_eq!(checked.is_ok(), expected.starts_with("key"), "{checked:?}");
             assert!(format!("{checked:?}").contains(expected), "{checked:?}");
         }
+    }
+
+    #[test]
+    fn each_of_several_keys_may_sign() {
+        let [old, new, other] = [(); 3].map(|()| rcgen::KeyPair::generate().unwrap());
+        let both = format!("{}\n{}", old.public_key_pem(), new.public_key_pem());
+        for (key, is_valid) in [(&old, true), (&new, true), (&other, false)] {
+            let bundle = signed_with_key(&statement(&digest(1), "hadron:1.0.0"), key);
+            let checked = check(&both, &bundle, "1.0.0", PUBLIC_ROOT);
+            assert_eq!(checked.is_ok(), is_valid, "{checked:?}");
+        }
+    }
+
+    #[test]
+    fn signature_with_key_is_no_signature_of_repository() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let bundle = signed_with_key(&statement(&digest(1), "hadron:1.0.0"), &key);
+        let expected = format!("it is signed with a key, and not by a workflow of {KAIROS}");
+        assert_eq!(check(KAIROS, &bundle, "1.0.0", PUBLIC_ROOT), Err(expected));
     }
 
     proptest! {

@@ -227,6 +227,15 @@ fn invalid_value_is_rejected_by_name() {
         ("upgrade.extraEnv[0].name=POD_NAME", "sets POD_NAME"),
         ("nodeop.extraEnv[0].name=NODE_NAME", "sets NODE_NAME"),
         ("autoUpdate.name=", "name"),
+        ("autoUpdate.enabled=true,autoUpdate.signedBy=", "signedBy"),
+        (
+            "autoUpdate.enabled=true,autoUpdate.signedBy=cosign.pub",
+            "--set-file",
+        ),
+        (
+            "autoUpdate.enabled=true,autoUpdate.signedBy=github.com/a/b",
+            "signedBy",
+        ),
         (
             "autoUpdate.enabled=true,watchNamespaces={other}",
             "autoUpdate.namespace",

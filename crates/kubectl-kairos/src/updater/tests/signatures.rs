@@ -99,7 +99,13 @@ async fn highest_verified_release_is_set_by_digest() {
     for (current, tags, verb, part, fails) in [
         ("1.0.0", "1.0.0 1.0.1*", "set", second("1.0.1"), false),
         ("1.0.0", "1.0.0 1.0.1* 1.0.2", "set", second("1.0.1"), true),
-        ("1.0.0", "1.0.0 1.0.1", "keep", String::new(), true),
+        (
+            "1.0.0",
+            "1.0.0 1.0.1",
+            "keep",
+            "No newer release of os is verified".to_owned(),
+            true,
+        ),
         ("1.0.0", "1.0.0 2.0.0", "keep", String::new(), true),
         ("1.0.0", "1.0.0 2.0.0*", "fail", second("2.0.0"), false),
         // These tags have moved.
