@@ -15,7 +15,8 @@ use crate::nodeop::{
 };
 
 /// The next step for a drain that can never finish, also in a preview.
-pub const ALLOW_DRAIN: &str = "Relax that PDB or option, add a replica, or delete the Pod.";
+pub const ALLOW_DRAIN: &str =
+    "Relax the PDB or add a replica, or set the drain option if one is named.";
 
 /// The next step after a rollback that has not helped. The previous image takes back only the files
 /// that Kairos has copied from the failed one.

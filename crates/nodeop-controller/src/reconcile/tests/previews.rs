@@ -245,7 +245,7 @@ async fn names_closed_window_and_blocking_pdb() {
         "{message}"
     );
     assert!(
-        message.ends_with("add a replica, or delete the Pod."),
+        message.ends_with("set the drain option if one is named."),
         "{message}"
     );
     assert_progressing(&world, Reason::Paused, "");
