@@ -63,7 +63,7 @@ pub(super) async fn act(reconcile: &ReconcileContext<'_>, mut entries: Entries) 
             Ok(NodeUpdate::Entry(entry)) => Ok(entry),
             Ok(NodeUpdate::FailOthers(suspects, node)) => {
                 let result = fail_suspects(reconcile, suspects, &mut failed_suspects).await;
-                node.resume(reconcile, result)
+                Box::pin(node.resume(reconcile, result))
                     .instrument(span(&name))
                     .await
                     .map(Some)
