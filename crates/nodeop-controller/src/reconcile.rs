@@ -77,7 +77,7 @@ async fn run_pass(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
 
 /// Runs one pass over an unfinished operation: observe, act, decide, update the status.
 async fn advance(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
-    let before = node_op.status.clone().unwrap_or_default();
+    let before = status::stored(node_op);
     let mut rollout = before.rollout.clone().unwrap_or_default();
     let selector = match validate::selector(&node_op.spec) {
         Ok(selector) => selector,

@@ -110,9 +110,12 @@ pub(crate) async fn inherited_status(
     context: &Context,
     node_op: &NodeOp,
 ) -> Result<Option<NodeOpStatus>> {
-    let status = node_op.status.clone().unwrap_or_default();
-    let is_new = status.node_statuses.is_empty()
-        && status.scope.is_none()
+    let stored = node_op.status.as_ref();
+    if stored.is_some_and(|status| !status.node_statuses.is_empty()) {
+        return Ok(None);
+    }
+    let status = stored.cloned().unwrap_or_default();
+    let is_new = status.scope.is_none()
         && status.rollout.is_none()
         && status.content_hash.is_none()
         && conditions::find(&status.conditions, types::COMPLETE).is_none();

@@ -88,15 +88,19 @@ pub(super) async fn add_finalizer(context: &Context, node_op: &NodeOp) -> Result
 pub(super) async fn write_status(
     context: &Context,
     node_op: &NodeOp,
-    after: NodeOpStatus,
+    mut after: NodeOpStatus,
 ) -> Result<Option<Box<NodeOp>>> {
-    let mut after = as_stored(after);
     let requests = &context.requests;
     let metrics = &context.metrics;
     let now = requests.now();
-    let before = node_op.status.clone().unwrap_or_default();
+    let before = status::stored(node_op);
+    after.last_updated.clone_from(&before.last_updated);
+    // Most passes change nothing, and need no conversion.
+    if after != *before {
+        after = as_stored(after);
+    }
     metrics.operations.record(node_op, &after);
-    if status::is_same(&before, &after) {
+    if after == *before {
         return Ok(Some(Box::new(node_op.clone())));
     }
     after.last_updated = Some(Time(now));

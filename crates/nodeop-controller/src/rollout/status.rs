@@ -1,6 +1,7 @@
 //! Computes the phase, counts, conditions and message of a NodeOp from the entries of its nodes and
 //! the selection of the next ones. Pure functions.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use api_types::agent::{NodeRole, UpgradeCode};
@@ -36,6 +37,12 @@ const MAX_CONDITION_BYTES: usize = 1024;
 /// Maximum bytes of one node's message in the message of the operation.
 const MAX_NODE_BYTES: usize = 400;
 
+/// Returns the stored status, or else an empty one. A copy of a large status takes a millisecond.
+pub(crate) fn stored(node_op: &NodeOp) -> Cow<'_, NodeOpStatus> {
+    let status = node_op.status.as_ref();
+    status.map_or_else(Cow::default, Cow::Borrowed)
+}
+
 /// Returns `true` if the operation has finished.
 pub(crate) fn is_terminal(node_op: &NodeOp) -> bool {
     let status = node_op.status.as_ref();
@@ -54,12 +61,13 @@ pub(crate) fn with_scope(mut node_op: NodeOp) -> NodeOp {
 /// Returns the final status of an operation that the Go operator has started, whose commands must
 /// not run a second time. That operator writes a phase without the `Complete` condition.
 pub(crate) fn adopted(node_op: &NodeOp, now: Timestamp) -> Option<NodeOpStatus> {
-    let mut after = node_op.status.clone()?;
-    let is_ours = conditions::find(&after.conditions, types::COMPLETE).is_some();
+    let before = node_op.status.as_ref()?;
+    let is_ours = conditions::find(&before.conditions, types::COMPLETE).is_some();
     if is_ours {
         return None;
     }
-    let phase = after.phase?;
+    let phase = before.phase?;
+    let mut after = before.clone();
     let summary = Summary {
         phase: if phase == Phase::Completed {
             phase
@@ -129,7 +137,7 @@ pub(crate) fn next(
     mut rollout: RolloutStatus,
     now: Timestamp,
 ) -> NodeOpStatus {
-    let before = node_op.status.clone().unwrap_or_default();
+    let before = stored(node_op);
     let counts = count(&entries, selection);
     let mut summary = summary(node_op, &entries, selection, &counts);
     summary.message += &fallen_back(selection);
@@ -167,7 +175,8 @@ pub(crate) fn next(
         .filter(|(_, entry)| !(is_large && entry.is_finished()))
     {
         let previous = before.node_statuses.get(name);
-        let is_same = previous.is_some_and(|previous| timeless(previous) == timeless(entry));
+        let is_same = previous
+            .is_some_and(|previous| previous == entry || timeless(previous) == timeless(entry));
         entry.last_updated = if is_same {
             previous.and_then(|previous| previous.last_updated.clone())
         } else {
@@ -178,25 +187,26 @@ pub(crate) fn next(
         phase: Some(summary.phase),
         start_time: before
             .start_time
+            .clone()
             .or_else(|| (has_started || is_over).then_some(Time(now))),
         // A finished operation is evaluated again when it has pruned an entry.
-        completion_time: is_over.then(|| before.completion_time.unwrap_or(Time(now))),
+        completion_time: is_over.then(|| before.completion_time.clone().unwrap_or(Time(now))),
         observed_generation: node_op.metadata.generation,
         message: Some(summary.message.clone()),
         summary: Some(counts),
         scope: (has_started || before.scope.is_some()).then_some(selection.scope),
-        image: before.image,
-        content_hash: before.content_hash,
+        image: before.image.clone(),
+        content_hash: before.content_hash.clone(),
         current: current(&entries),
         rollout: Some(rollout).filter(|rollout| *rollout != RolloutStatus::default()),
         preview: if node_op.spec.paused && !has_started {
-            before.preview
+            before.preview.clone()
         } else {
             None
         },
         node_statuses: entries,
-        last_updated: before.last_updated,
-        conditions: before.conditions,
+        last_updated: before.last_updated.clone(),
+        conditions: before.conditions.clone(),
     };
     set_conditions(&mut after, &summary, now);
     after
@@ -301,15 +311,6 @@ fn set_conditions(status: &mut NodeOpStatus, summary: &Summary, now: Timestamp) 
     }
     add_kstatus(known);
     refine_reason(known, &status.node_statuses);
-}
-
-/// Returns `true` if the statuses are equal apart from `lastUpdated`.
-pub(crate) fn is_same(before: &NodeOpStatus, after: &NodeOpStatus) -> bool {
-    let timeless = |status: &NodeOpStatus| NodeOpStatus {
-        last_updated: None,
-        ..status.clone()
-    };
-    timeless(before) == timeless(after)
 }
 
 /// Returns the entry without the fields that do not count as an update. The end of a watch must not

@@ -271,10 +271,10 @@ fn start_time_is_recorded_once_at_first_node() {
     assert_eq!(started_at.start_time, Some(Time(at(9))));
     started_at.start_time = Some(Time(at(1)));
     node_op.status = Some(started_at.clone());
-    assert!(is_same(
-        &started_at,
-        &next_status(&node_op, &[("a", running())], &choice)
-    ));
+    assert_eq!(
+        started_at,
+        next_status(&node_op, &[("a", running())], &choice)
+    );
 }
 
 #[test]
@@ -375,7 +375,7 @@ fn compacted_status_is_stable() {
         RolloutStatus::default(),
         at(9),
     );
-    assert!(is_same(&first, &second));
+    assert_eq!(first, second);
 }
 
 #[test]
