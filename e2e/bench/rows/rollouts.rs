@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::{Measured, OPERATOR, sample};
-use crate::fixture::{Fixture, Kind, NAME, TIMEOUT};
+use crate::fixture::{Fixture, Kind, NAME, Status, TIMEOUT};
 use crate::measure::{Bench, Per};
 use crate::objects::{LABEL_WORKER, image, worker_name};
 
@@ -109,7 +109,14 @@ async fn complete_half<K: Kind>(fixture: &Fixture) -> anyhow::Result<()> {
     fixture.edit::<K>(json!({"concurrency": half - 1})).await?;
     until_commands(fixture, half).await?;
     fixture.edit::<K>(json!({"concurrency": 1})).await?;
-    finish_commands(fixture, half).await
+    finish_commands(fixture, half).await?;
+    // Otherwise, the Events of all those nodes would count for the next ones.
+    let completed = i64::try_from(half)?;
+    let has_followed = |status: &Status| {
+        let counts = status.summary.as_ref();
+        counts.is_some_and(|counts| counts.completed >= completed)
+    };
+    fixture.until::<K>(has_followed).await
 }
 
 async fn next_nodes(bench: &Bench<'_>, feature: &str) -> Measured {
