@@ -89,11 +89,12 @@ impl View<'_> {
         role(entry, self.nodes.get(name).map(AsRef::as_ref)) == NodeRole::ControlPlane
     }
 
-    /// Returns the status entries of control-plane nodes, whatever their labels are now.
-    fn control_plane_entries(&self) -> impl Iterator<Item = (&String, &NodeStatus)> {
+    /// Returns the first control-plane node whose entry matches, whatever its labels are now.
+    fn find_control_plane(&self, matches: impl Fn(&NodeStatus) -> bool) -> Option<&String> {
         self.entries
             .iter()
-            .filter(|(name, entry)| self.is_control_plane(name, entry))
+            .find(|(name, entry)| matches(entry) && self.is_control_plane(name, entry))
+            .map(|(name, _)| name)
     }
 }
 
@@ -173,6 +174,11 @@ pub(crate) fn selected<'a>(view: &View<'a>) -> Vec<(&'a String, &'a Node)> {
         (Group::for_node(node), Priority::for_node(view, name, node))
     });
     nodes
+}
+
+/// Returns the number of control-plane nodes, with which the [`selected`] nodes begin.
+fn count_control_plane(selected: &[(&String, &Node)]) -> usize {
+    selected.partition_point(|(_, node)| node.is_control_plane())
 }
 
 /// Why a node without a slot or a result does or does not start in a pass.
@@ -327,10 +333,7 @@ pub(crate) fn has_inherited_cordon(node: &Node, owner: &Owner) -> bool {
 fn scope(view: &View<'_>, selected: &[(&String, &Node)]) -> OperationScope {
     let status = view.node_op.status.as_ref();
     let recorded = status.and_then(|status| status.scope).unwrap_or_default();
-    let workers = selected
-        .iter()
-        .filter(|(_, node)| !node.is_control_plane())
-        .count();
+    let workers = selected.len() - count_control_plane(selected);
     let signed = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     OperationScope {
         cordons: view.node_op.spec.cordons(),
@@ -566,27 +569,22 @@ fn workers<'a>(
     if !(spec.disrupts() || has_failure_limit || spec.advanced.require_control_plane) {
         return Workers::MayStart;
     }
-    let mut unfinished = selected.iter().filter(|(name, node)| {
-        node.is_control_plane() && !view.entries.get(*name).is_some_and(NodeStatus::is_finished)
-    });
+    let mut unfinished = selected
+        .iter()
+        .take(count_control_plane(selected))
+        .filter(|(name, _)| !view.entries.get(*name).is_some_and(NodeStatus::is_finished));
     let is_left_out = |node: &Node| spec.disrupts() && node.is_protected();
     let pending = unfinished
         .clone()
         .find(|(name, node)| !is_left_out(node) && may_start(name, node));
-    let in_progress = view
-        .control_plane_entries()
-        .find(|(_, entry)| entry.is_in_progress());
-    if let Some(name) = in_progress
-        .map(|(name, _)| name)
-        .or(pending.map(|(name, _)| *name))
-    {
+    let in_progress = view.find_control_plane(NodeStatus::is_in_progress);
+    if let Some(name) = in_progress.or(pending.map(|(name, _)| *name)) {
         return Workers::WaitFor(name);
     }
     // A kubelet must not get newer than its API server.
-    if let Some((name, _)) = view
-        .control_plane_entries()
-        .find(|(_, entry)| entry.phase == NodePhase::Failed && !is_isolated_failure(view, entry))
-        && (spec.reboot_on_success || spec.advanced.require_control_plane)
+    if let Some(name) = view.find_control_plane(|entry| {
+        entry.phase == NodePhase::Failed && !is_isolated_failure(view, entry)
+    }) && (spec.reboot_on_success || spec.advanced.require_control_plane)
     {
         return Workers::NeverStart(name);
     }
@@ -638,16 +636,16 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
     let are_workers_held = matches!(workers, Workers::WaitFor(_));
     let preparing = selected
         .iter()
-        .filter(|(_, node)| is_next(node) && (node.is_control_plane() || !are_workers_held))
         .filter(|(name, _)| view.entries.get(*name).is_some_and(is_preparing))
+        .filter(|(_, node)| is_next(node) && (node.is_control_plane() || !are_workers_held))
         .count();
     let mut capacity = FreeSlots {
         slots,
         preflights: MAX_AHEAD.max(slots).saturating_sub(preparing),
         is_order_held: false,
         is_control_plane_busy: view
-            .control_plane_entries()
-            .any(|(_, entry)| entry.is_in_progress()),
+            .find_control_plane(NodeStatus::is_in_progress)
+            .is_some(),
     };
     let mut selection = Selection {
         stop: stop(view, scope),
@@ -663,11 +661,10 @@ fn select_among(view: &View<'_>, is_eligible: impl Fn(&Node) -> bool) -> Selecti
     // awaits its fallback, because a retry would otherwise take the image that has failed to the
     // next node.
     let mut is_repair_draining = selected.iter().any(|(name, node)| {
-        needs_repair(spec, node)
-            && view.entries.get(*name).is_some_and(|entry| {
-                entry.step == Some(NodeStep::Draining)
-                    || !entry.is_finished() && verification::fallback(node).is_some()
-            })
+        view.entries.get(*name).is_some_and(|entry| {
+            entry.step == Some(NodeStep::Draining)
+                || !entry.is_finished() && verification::fallback(node).is_some()
+        }) && needs_repair(spec, node)
             || is_held_unverified(view, name, node)
     });
     for (name, node) in selected.iter().copied() {
