@@ -97,7 +97,7 @@ pub(super) async fn write_status(
     after.last_updated.clone_from(&before.last_updated);
     // Most passes change nothing, and need no conversion.
     if after != *before {
-        after = as_stored(after);
+        after = with_changes_as_stored(&before, after);
     }
     metrics.operations.record(node_op, &after);
     if after == *before {
@@ -120,6 +120,19 @@ pub(super) async fn write_status(
     metrics.reconciles.status_writes.inc();
     metrics.changed(&before, &after, now);
     Ok(written.map(Box::new))
+}
+
+/// Applies [`as_stored`], but not to the entries that are stored already, which are nearly all.
+fn with_changes_as_stored(before: &NodeOpStatus, mut after: NodeOpStatus) -> NodeOpStatus {
+    let mut unchanged = after
+        .node_statuses
+        .extract_if(.., |name, entry| {
+            before.node_statuses.get(name) == Some(entry)
+        })
+        .collect();
+    after = as_stored(after);
+    after.node_statuses.append(&mut unchanged);
+    after
 }
 
 /// Writes to the status why the controller cannot reconcile the operation, and leaves the node
