@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use api_types::NodeExt as _;
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodePhase, NodeStatus, NodeStep};
-use futures::future::{join, ready};
 use futures::{StreamExt as _, stream};
 use kube::ResourceExt as _;
 use operator_runtime::api::{ApiError, Result};
@@ -46,9 +45,10 @@ pub(super) async fn act(reconcile: &ReconcileContext<'_>, mut entries: Entries) 
     let reconciles: Vec<_> = entries
         .iter()
         .filter(|(_, entry)| !entry.is_finished())
-        .map(|(name, entry)| {
-            let update = reconcile_node(reconcile, name, entry, &resolved).instrument(span(name));
-            join(ready(name.clone()), update)
+        .map(async |(name, entry)| {
+            // The future is large, so only those that have started take their memory.
+            let update = Box::pin(reconcile_node(reconcile, name, entry, &resolved));
+            (name.clone(), update.instrument(span(name)).await)
         })
         .collect();
     let updates: Vec<_> = stream::iter(reconciles)
