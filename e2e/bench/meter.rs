@@ -20,7 +20,7 @@ use kube::client::Body;
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::objects::{DIGEST, release, tag};
+use crate::objects::{release, tag};
 
 /// The round trip from the API server to a kubelet.
 const LOG_DELAY: Duration = Duration::from_millis(50);
@@ -121,7 +121,6 @@ async fn respond(
         sleep(LOG_DELAY).await;
         "6.12.0\n".to_owned()
     } else if path.ends_with("/kairos-init/tags/list") {
-        // Every tag has the same digest, so this release counts as approved.
         json!({"tags": ["latest", release(tags - 1)]}).to_string()
     } else if path.ends_with("/tags/list") {
         json!({"tags": (0..tags).map(tag).collect::<Vec<_>>()}).to_string()
@@ -130,7 +129,10 @@ async fn respond(
     } else {
         return Ok(upstream.send(request).await?);
     };
-    let response = Response::builder().header("docker-content-digest", DIGEST);
+    // Each release has its own digest. The last one shares it with `latest`, which approves it.
+    let manifest = path.replace("latest", &release(tags.saturating_sub(1)));
+    let digest = oci_image::digest(manifest.as_bytes());
+    let response = Response::builder().header("docker-content-digest", digest);
     Ok(response.body(Body::from(text.into_bytes()))?)
 }
 
