@@ -4,7 +4,6 @@ use api_types::names::ANNOTATION_UNVERIFIED_COMMANDS;
 use api_types::nodeop::NodeOp;
 use e2e::nodes::End;
 use e2e::wait;
-use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::fixture::NODES;
@@ -55,8 +54,9 @@ fn deleted_operation_holds_rebooting_node() {
         );
         assert!(fixture.reboot_pods("given-up").await.is_empty());
         // No Pod has verified the change, so the next NodeOp of this name must not skip the node.
-        let released = fixture.world.node(name).await;
-        let marks = &released.annotations()[ANNOTATION_UNVERIFIED_COMMANDS];
+        let marks = fixture
+            .take_annotation(name, ANNOTATION_UNVERIFIED_COMMANDS)
+            .await;
         assert!(marks.contains("given-up"), "{marks}");
     });
 }

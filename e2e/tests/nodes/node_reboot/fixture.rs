@@ -7,7 +7,7 @@ use e2e::world::{World, is_cordoned};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use kube::api::ListParams;
+use kube::api::{ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
 
 pub(crate) const NODES: [&str; 3] = ["control-1", "worker-1", "worker-2"];
@@ -79,6 +79,17 @@ impl Fixture<'_> {
 
     pub(crate) async fn is_cordoned(&self, node: &str) -> bool {
         is_cordoned(&self.world.node(node).await)
+    }
+
+    /// Checks that a NodeOp without a successful reboot has left this annotation on the node, and
+    /// returns its value. Removes the annotation, because the tests share their nodes.
+    pub(crate) async fn take_annotation(&self, node: &str, key: &str) -> String {
+        let value = self.world.node(node).await.annotations_mut().remove(key);
+        let nodes = self.world.node_api();
+        let patch = Patch::Merge(json!({"metadata": {"annotations": {key: null}}}));
+        let params = PatchParams::default();
+        nodes.patch(node, &params, &patch).await.unwrap();
+        value.unwrap_or_else(|| panic!("{node} lacks {key}"))
     }
 
     /// Checks that no cordon, claim or reboot Pod remains on these nodes.
