@@ -63,6 +63,11 @@ fn kinds(time: &str) -> Vec<(String, &'static str, &'static str, Value)> {
             json!({"spec": {"image": "a", "nodeSelector": nowhere}}),
         ),
         (
+            ours,
+            "NodeConfig",
+            json!({"spec": {"cloudConfig": format!("name: {PRIVATE}"), "nodeSelector": nowhere}}),
+        ),
+        (
             "build.kairos.io/v1alpha2",
             "OSArtifact",
             json!({"spec": {"imageName": "a", "iso": true, "volume": {"storageClassName": "no"}}}),
@@ -162,7 +167,9 @@ async fn controllers_finish_among_hostile_objects() {
         let name = controller.name();
         assert!(controller.exit().is_none(), "{}", controller.log_tail(20));
         for text in [PRIVATE, "panicked", "a watch was interrupted"] {
-            assert!(!log(controller).contains(text), "{name} has logged {text}");
+            let log = log(controller);
+            let line = log.lines().find(|line| line.contains(text));
+            assert_eq!(line, None, "{name} has logged {text}");
         }
     }
     assert!(log(&controllers[0]).contains("failed to read an object: it is too large"));
