@@ -4,7 +4,7 @@
 #     --platform linux/amd64,linux/arm64 --tag REGISTRY/nodeop-controller:TAG --push .
 #
 # On Linux, `cargo xtask image` needs no container engine. See docs/install.md.
-ARG RUST_IMAGE=docker.io/library/rust:1.95.0-bookworm
+ARG RUST_IMAGE=docker.io/library/rust:1.100.1-bookworm
 
 # Cross-compiles on the platform of the builder, because an emulated compiler would take hours.
 FROM --platform=$BUILDPLATFORM $RUST_IMAGE AS build
