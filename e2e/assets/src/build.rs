@@ -13,10 +13,10 @@ use crate::conda;
 use crate::progress::with_progress;
 use crate::tool::{GoPackage, NEWEST_KUBERNETES, Tool};
 
-/// The oldest Go that builds the modules in `e2e/tools` is 1.26.
-const MIN_GO_MINOR: u32 = 26;
+/// The oldest Go that builds the modules in `e2e/tools` is 1.27.
+const MIN_GO_MINOR: u32 = 27;
 /// The Go of conda-forge, for machines with an older one or none.
-const CONDA_GO_VERSION: &str = "1.26.3";
+const CONDA_GO_VERSION: &str = "1.27";
 
 /// Build tags of all binaries. The released Kubernetes has the first two, so that the linker leaves
 /// out more. The last four are for containerd. With other tags, Go would compile shared packages
@@ -166,7 +166,7 @@ fn go_binary() -> anyhow::Result<PathBuf> {
     conda::file("go", CONDA_GO_VERSION, "go/bin/go")
 }
 
-/// Returns `true` if a Go of this version, such as `go1.26.8`, builds our tools.
+/// Returns `true` if a Go of this version, such as `go1.27.5`, builds our tools.
 fn is_new_enough(version: &str) -> bool {
     version
         .strip_prefix("go1.")
@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn old_go_is_replaced() {
         // Those of Debian 12 and 13, a release candidate, and a Go that does not know GOVERSION.
-        for old in ["go1.19.8\n", "go1.24.4\n", "go1.26rc1\n", "\n"] {
+        for old in ["go1.19.8\n", "go1.24.4\n", "go1.27rc1\n", "\n"] {
             assert!(!is_new_enough(old), "{old}");
         }
         for new in ["go1.27.0\n", &format!("go{CONDA_GO_VERSION}")] {

@@ -150,7 +150,7 @@ fn go_mod(theirs: &str, version: &str) -> String {
         .collect();
     let replaced = lines.concat();
     format!(
-        "module kairos-operator-e2e/kubernetes\n\ngo 1.26\n\ntool (\n{tools})\n\n\
+        "module kairos-operator-e2e/kubernetes\n\ngo 1.27\n\ntool (\n{tools})\n\n\
          require k8s.io/kubernetes {version}\n\nreplace (\n{replaced})\n"
     )
 }
