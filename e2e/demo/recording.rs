@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write as _};
 use std::io::{self, Write as _};
+use std::num::NonZero;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -58,8 +59,9 @@ impl Frame {
 
 impl Scene {
     pub(crate) fn new() -> Self {
+        let size = |cells| NonZero::new(cells).unwrap_or(NonZero::<u16>::MIN);
         Self {
-            terminal: Parser::new(ROWS, COLUMNS, 0),
+            terminal: Parser::new(size(ROWS), size(COLUMNS), 0),
             frames: Vec::new(),
         }
     }

@@ -17,7 +17,7 @@ pub fn short_hash(parts: &[&str]) -> String {
         hasher.update(u64::try_from(part.len()).unwrap_or(u64::MAX).to_be_bytes());
         hasher.update(part.as_bytes());
     }
-    let mut hash = format!("{:x}", hasher.finalize());
+    let mut hash = hex::encode(hasher.finalize());
     hash.truncate(SHORT_HASH_LENGTH);
     hash
 }

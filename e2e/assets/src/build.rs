@@ -122,7 +122,7 @@ fn key(path: &str, module: &Module, flags: &[String]) -> anyhow::Result<String> 
         hash.update(source);
     }
     hash.update(format!("{path}\n{}", flags.join("\n")));
-    Ok(format!("{:.16}", format!("{:x}", hash.finalize())))
+    Ok(format!("{:.16}", hex::encode(hash.finalize())))
 }
 
 fn build(name: &str, mut command: Command, path: &str, binary: &Path) -> anyhow::Result<()> {

@@ -23,7 +23,7 @@ const COMMANDS: [&str; 3] = ["micromamba", "mamba", "conda"];
 pub const CONDA_CLIENT_VARIABLES: [&str; 2] = ["MAMBA_EXE", "CONDA_EXE"];
 
 /// The version of py-rattler, the prebuilt Python package of conda's own Rust libraries.
-const RATTLER_VERSION: &str = "0.30.0";
+const RATTLER_VERSION: &str = "0.30.2";
 /// Gives py-rattler the command line of `conda create`.
 const CREATE_SCRIPT: &str = include_str!("../conda-create.py");
 

@@ -88,7 +88,7 @@ fn find_file(directory: &Path, name: &str) -> Option<PathBuf> {
 fn install(source: &Path, name: &str, cache: &Path) -> anyhow::Result<PathBuf> {
     let failed = || format!("failed to copy {} into the cache", source.display());
     let content = fs::read(source).with_context(failed)?;
-    let checksum = format!("{:x}", Sha256::digest(&content));
+    let checksum = hex::encode(Sha256::digest(&content));
     let directory = cache.join(format!("kairos-{checksum:.16}"));
     let binary = directory.join(name);
     if binary.exists() {
@@ -110,7 +110,7 @@ fn install(source: &Path, name: &str, cache: &Path) -> anyhow::Result<PathBuf> {
 
 /// Returns the path of the binary `/NAME` of an image, copied into the cache.
 fn binary_of(image: &str, name: &str) -> anyhow::Result<PathBuf> {
-    let key = format!("{:x}", Sha256::digest(image));
+    let key = hex::encode(Sha256::digest(image));
     let directory = cache_directory()?.join(format!("{name}-{}", &key[..16]));
     let binary = directory.join(name);
     if !directory.exists() {

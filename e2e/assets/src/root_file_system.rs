@@ -130,7 +130,7 @@ fn cached(
     let packages = packages.join(",");
     let options = method.options().join(" ");
     let recipe = format!("{release} {format} {packages} {options} {CONFIGURE}");
-    let key = format!("{:x}", Sha256::digest(recipe));
+    let key = hex::encode(Sha256::digest(recipe));
     let built = cache.join(format!("debian-{format}-{}", &key[..16]));
     if built.exists() {
         return Ok(built);

@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::checksum::Checksum;
-use super::report::hex;
 
 /// The entry that describes the image.
 const MANIFEST: &str = "manifest.json";
@@ -179,7 +178,7 @@ impl Writer {
         io::copy(&mut layer, &mut entry)?;
         entry.finish()?;
         self.added_layers.push(name);
-        let diff_id = format!("sha256:{}", hex(&layer.hasher.finalize()));
+        let diff_id = format!("sha256:{}", hex::encode(layer.hasher.finalize()));
         for (pointer, item) in [
             ("/rootfs/diff_ids", json!(diff_id)),
             ("/history", json!({"created_by": description})),
@@ -200,7 +199,7 @@ impl Writer {
                 self.append(BUILT_MANIFEST, &json!([built]).to_string())?;
             }
             let config = self.config.to_string();
-            manifest.config = format!("{}.json", hex(&Sha256::digest(&config)));
+            manifest.config = format!("{}.json", hex::encode(Sha256::digest(&config)));
             manifest.layers.append(&mut self.added_layers);
             self.append(&manifest.config, &config)?;
         }

@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::encode::copy_file;
 use super::fs::{Layout, clear_directory, create_directory, entries, remove, with_path, write};
-use super::report::{BuildReport, FileDigest, hex};
+use super::report::{BuildReport, FileDigest};
 use super::{disk, reuse};
 use crate::plan::formats::{Encoding, OutputFile, PlannedFile};
 use crate::plan::{Plan, paths};
@@ -48,7 +48,7 @@ pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
     let copies = copy_all(&files, &sources, &staging)?;
     let mut names = Vec::new();
     for (file, (bytes, sha256)) in files.iter().zip(copies) {
-        let checksum = hex(&sha256);
+        let checksum = hex::encode(sha256);
         println!("{}: {bytes} bytes, sha256 {checksum}", file.name);
         report.files.push(FileDigest::new(bytes, &sha256));
         let mut own = vec![file.name.clone()];
@@ -183,7 +183,7 @@ fn copy_directory(source: &Path, target: &Path) -> Result<(u64, [u8; 32])> {
     }
     let lines: Vec<String> = files
         .iter()
-        .map(|(path, (_, sum))| format!("{}  {path}\n", hex(sum)))
+        .map(|(path, (_, sum))| format!("{}  {path}\n", hex::encode(sum)))
         .collect();
     let sum = Sha256::digest(lines.concat()).into();
     Ok((files.values().map(|(bytes, _)| bytes).sum(), sum))

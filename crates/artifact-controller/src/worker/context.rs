@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use sha2::{Digest as _, Sha256};
 
+use super::checksum::Checksum;
 use super::fs::{entries, with_path};
-use super::report::hex;
 use super::root::capabilities;
 
 /// buildah reads the first of these files that the context has.
@@ -35,7 +35,7 @@ pub(super) fn hash(context: &Path) -> Result<String> {
             continue;
         }
         let metadata = with_path("read", &path, path.symlink_metadata())?;
-        let mut data = Sha256::new();
+        let mut data = Checksum::new();
         if metadata.is_dir() {
             pending.extend(sorted_paths(&path)?);
         } else if metadata.is_symlink() {
@@ -56,7 +56,7 @@ pub(super) fn hash(context: &Path) -> Result<String> {
         hasher.update(Sha256::digest(capabilities(&path).unwrap_or_default()));
         hasher.update(data.finalize());
     }
-    Ok(hex(&hasher.finalize()))
+    Ok(hex::encode(hasher.finalize()))
 }
 
 fn sorted_paths(directory: &Path) -> Result<Vec<PathBuf>> {

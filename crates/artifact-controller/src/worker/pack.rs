@@ -5,13 +5,12 @@ use std::process::{ChildStdout, Stdio};
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use sha2::{Digest as _, Sha256};
 
 use super::architecture;
 use super::archive::Writer;
+use super::checksum::Checksum;
 use super::fs::{Layout, with_path};
 use super::process::{command, not_started};
-use super::report::hex;
 use super::reuse::layer_mtime;
 use crate::plan::tools::command_line::Argv;
 use crate::plan::tools::tar;
@@ -38,12 +37,12 @@ impl Pack {
         let image = if let Some(built) = layout.built_archive() {
             if plan.has_changes() {
                 let at = |mtime| tar::pack_listed(&root, &path(paths::CHANGED_FILES), mtime);
-                let mut hasher = Sha256::new();
+                let mut hasher = Checksum::new();
                 read_tar(&at(0), |mut layer| {
                     io::copy(&mut layer, &mut hasher)?;
                     Ok(())
                 })?;
-                let changes = at(layer_mtime(layout, hex(&hasher.finalize()))?);
+                let changes = at(layer_mtime(layout, hex::encode(hasher.finalize()))?);
                 layers.push((changes, "OSArtifact: bundles, overlay and release files"));
             }
             Writer::take_built_image(&built, &target)

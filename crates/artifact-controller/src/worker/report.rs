@@ -4,8 +4,6 @@
 //! save space, checksums are in base64, and files are identified by their order in the plan instead
 //! of by name.
 
-use std::fmt::Write as _;
-
 use api_types::osartifact::{BuildWarning, WarningReason};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -39,7 +37,7 @@ impl FileDigest {
 
     /// Returns the checksum in hexadecimal.
     pub(crate) fn sha256(&self) -> String {
-        hex(&STANDARD_NO_PAD.decode(&self.1).unwrap_or_default())
+        hex::encode(STANDARD_NO_PAD.decode(&self.1).unwrap_or_default())
     }
 }
 
@@ -82,14 +80,6 @@ pub(crate) fn parse_warnings(message: &str) -> impl Iterator<Item = BuildWarning
             reason: known,
             message: message.to_owned(),
         })
-    })
-}
-
-/// Returns bytes as lower-case hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").ok();
-        text
     })
 }
 

@@ -19,7 +19,7 @@ use super::collect::collect;
 use super::customize::customize;
 use super::fs::{create_directory, entries, set_mode};
 use super::prepare::prepare;
-use super::report::{BuildReport, hex};
+use super::report::BuildReport;
 use super::root::Root;
 use super::system::is_kairos;
 use super::*;

@@ -299,7 +299,7 @@ pub fn digest(content: &[u8]) -> String {
 
 /// Returns the hexadecimal SHA-256 of `content`.
 pub fn hex_digest(content: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(content))
+    hex::encode(Sha256::digest(content))
 }
 
 #[cfg(test)]

@@ -110,7 +110,7 @@ impl Registry {
             return Ok(digest);
         }
         let manifest = self.get(repository, &path, MAX_RESPONSE_BYTES).await?;
-        Ok(format!("sha256:{:x}", Sha256::digest(manifest)))
+        Ok(format!("sha256:{}", hex::encode(Sha256::digest(manifest))))
     }
 
     async fn read_pages(&self, repository: &Reference) -> anyhow::Result<Vec<String>> {

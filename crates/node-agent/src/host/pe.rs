@@ -80,7 +80,7 @@ impl PeFile {
 
         Ok(Self {
             file,
-            machine: headers.file_header.machine.get(LE),
+            machine: headers.file_header.machine.get(LE).0,
             major_version: headers.optional_header.major_image_version.get(LE),
             sections,
             signed,

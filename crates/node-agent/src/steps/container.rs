@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{self, ExitCode};
 use std::thread;
@@ -17,6 +16,7 @@ use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use tokio::signal::unix::{SignalKind, signal};
 use walkdir::WalkDir;
+use walkdir::os::unix::MetadataExt as _;
 
 use super::Failure;
 use crate::host::commands;

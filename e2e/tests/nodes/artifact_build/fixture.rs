@@ -38,7 +38,7 @@ pub(crate) async fn run_all(builds: Vec<LocalBoxFuture<'_, ()>>, at_once: usize)
 }
 
 pub(crate) fn sha256(content: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(content))
+    hex::encode(Sha256::digest(content))
 }
 
 fn has_finished(pod: &PodStatus) -> bool {

@@ -156,6 +156,6 @@ fn put_official(store: &Store, cache: &Path, names: &[String]) -> String {
 
 /// Returns the cache directory for the image built from `recipe`.
 fn cached(cache: &Path, recipe: &str) -> PathBuf {
-    let key = format!("{:x}", Sha256::digest(recipe));
+    let key = hex::encode(Sha256::digest(recipe));
     cache.join(format!("kairos-image-{}", &key[..16]))
 }

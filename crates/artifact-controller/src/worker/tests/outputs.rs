@@ -40,7 +40,7 @@ fn collect_hashes_new_files_and_removes_old() {
         format!("{sum}  my.iso\n"),
         "as sha256sum --check wants it"
     );
-    assert_eq!(report.files[1].sha256(), hex(&Sha256::digest(&disk)));
+    assert_eq!(report.files[1].sha256(), hex::encode(Sha256::digest(&disk)));
     let copy = sandbox.layout.path("/artifacts/my.raw");
     let taken = copy.metadata().unwrap().blocks() * 512;
     assert!(taken <= 2 << 20, "empty parts take no space: {taken} bytes");

@@ -232,7 +232,7 @@ async fn checksum(path: &Path, bar: &ProgressBar) -> io::Result<String> {
     loop {
         let length = file.read(&mut buffer).await?;
         if length == 0 {
-            return Ok(format!("{:x}", hasher.finalize()));
+            return Ok(hex::encode(hasher.finalize()));
         }
         hasher.update(&buffer[..length]);
         bar.inc(length as u64);
@@ -269,7 +269,7 @@ async fn directory_checksum(root: &Path, bar: &ProgressBar) -> io::Result<String
             checksum(&root.join(&file), bar).await?
         ));
     }
-    Ok(format!("{:x}", hasher.finalize()))
+    Ok(hex::encode(hasher.finalize()))
 }
 
 /// Returns a progress bar on stderr, which is hidden unless that is a terminal.
@@ -354,7 +354,7 @@ mod tests {
         ArtifactFile {
             file: name.to_owned(),
             bytes: i64::try_from(content.len()).unwrap(),
-            sha256: format!("{:x}", Sha256::digest(content)),
+            sha256: hex::encode(Sha256::digest(content)),
             ..ArtifactFile::default()
         }
     }

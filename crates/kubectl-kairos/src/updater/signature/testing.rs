@@ -124,7 +124,7 @@ impl Sigstore {
 
         let mut bundle = signed_with_key(statement, &key);
         let hash = |text: String| {
-            let hex = format!("{:x}", Sha256::digest(text));
+            let hex = hex::encode(Sha256::digest(text));
             json!({"algorithm": "sha256", "value": hex})
         };
         let envelope = &bundle["dsseEnvelope"];
@@ -175,7 +175,8 @@ impl Sigstore {
         let id = Sha256::digest(key.subject_public_key_info());
         let encoded = base64(body);
         let promise = format!(
-            r#"{{"body":"{encoded}","integratedTime":{TIME},"logID":"{id:x}","logIndex":0}}"#
+            r#"{{"body":"{encoded}","integratedTime":{TIME},"logID":"{}","logIndex":0}}"#,
+            hex::encode(id)
         );
         let root_hash = base64(Sha256::digest(format!("\0{body}")));
         let checkpoint = format!("log.example.com - 1\n1\n{root_hash}\n");

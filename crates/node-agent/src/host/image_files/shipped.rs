@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, FileType};
 use walkdir::WalkDir;
+use walkdir::os::unix::MetadataExt as _;
 
 use super::{Content, hash, read_content};
 use crate::host::pe::PeFile;

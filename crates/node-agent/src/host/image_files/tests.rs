@@ -10,6 +10,7 @@ use std::process::Command;
 use fastrand::Rng;
 use rustix::fs::{Timespec, Timestamps, XattrFlags, getxattr, setxattr, utimensat};
 use walkdir::WalkDir;
+use walkdir::os::unix::MetadataExt as _;
 
 use super::*;
 
