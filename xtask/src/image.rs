@@ -196,7 +196,8 @@ pub(crate) fn for_release(workspace: &Workspace, names: &Names) -> anyhow::Resul
         tag: Some(names.tag.clone()),
         ..Arguments::default()
     };
-    run(workspace, &arguments)?;
+    let code = run(workspace, &arguments)?;
+    anyhow::ensure!(code == ExitCode::SUCCESS, "failed to build the images");
     Ok(directory)
 }
 

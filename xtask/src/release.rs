@@ -417,7 +417,7 @@ mod tests {
         // Leftovers from a previous release.
         fs::write(output.path().join("previous.tgz"), "").unwrap();
         fs::write(output.path().join("SHA256SUMS"), "0  previous.tgz\n").unwrap();
-        run(&workspace, &arguments).unwrap();
+        assert_eq!(run(&workspace, &arguments).unwrap(), ExitCode::SUCCESS);
         let read = |name: &str| fs::read_to_string(output.path().join(name)).unwrap();
         let sums = read("SHA256SUMS");
         let digests = read("IMAGES");

@@ -99,8 +99,7 @@ impl Suite {
     /// Returns the name by which the command line selects the suite.
     pub(crate) fn name(self) -> String {
         self.to_possible_value()
-            .map(|value| value.get_name().to_owned())
-            .unwrap_or_default()
+            .map_or_default(|value| value.get_name().to_owned())
     }
 
     /// Returns `true` if the suite starts an API server and other downloaded binaries.

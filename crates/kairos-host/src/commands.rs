@@ -160,8 +160,7 @@ impl Commands {
         lines.clone().for_each(|line| self.log(line));
         let cause = lines
             .next()
-            .map(|line| format!(": {:.200}", line.trim_end_matches('.')))
-            .unwrap_or_default();
+            .map_or_default(|line| format!(": {:.200}", line.trim_end_matches('.')));
         ensure!(status.success(), "{binary} failed with {status}{cause}");
         Ok(())
     }
@@ -181,8 +180,7 @@ impl Commands {
     /// Runs a command that may fail or be missing. Returns its output, and logs nothing.
     pub fn probe(&self, binary: &str, args: &[&dyn AsRef<OsStr>]) -> Probe {
         self.collect(binary, args)
-            .map(|(_, output)| output)
-            .unwrap_or_default()
+            .map_or_default(|(_, output)| output)
     }
 
     /// Runs a command until it ends or times out.

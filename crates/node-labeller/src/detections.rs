@@ -191,7 +191,7 @@ mod tests {
             };
             detections.update(&node(index), running);
         }
-        assert!(admitted(&detections).is_empty());
+        assert_eq!(admitted(&detections), [""; 0]);
         detections
     }
 
@@ -200,7 +200,7 @@ mod tests {
         let detections = saturated();
         detections.enqueue(&node(0));
         detections.remove(&node(MAX_SLOTS));
-        assert!(admitted(&detections).is_empty());
+        assert_eq!(admitted(&detections), [""; 0]);
         let finished = Detection::Finished {
             boot_id: "boot".to_owned(),
             detected: Ok(Values::new()),
@@ -216,7 +216,7 @@ mod tests {
         detections.remove(&node(1));
         assert_eq!(admitted(&detections), [node(MAX_SLOTS + 2).name]);
         detections.remove(&node(2));
-        assert!(admitted(&detections).is_empty());
+        assert_eq!(admitted(&detections), [""; 0]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -414,7 +414,7 @@ fn no_retry(container: &str, exit_code: u8) -> PodFailurePolicyRule {
 
 /// Returns the Pod of a Job for a dry run.
 pub fn dry_run_pod(job: Job) -> Pod {
-    let template = job.spec.map(|spec| spec.template).unwrap_or_default();
+    let template = job.spec.map_or_default(|spec| spec.template);
     Pod {
         metadata: ObjectMeta {
             name: job.metadata.name,

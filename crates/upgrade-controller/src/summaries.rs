@@ -183,7 +183,7 @@ mod tests {
         let existing: WatchedUpgrade = serde_json::from_value(existing).unwrap();
         let summaries = Summaries::new(cache([existing.clone()]));
         summaries.record(&upgrade("image: i"));
-        assert!(summaries.series().is_empty());
+        assert_eq!(summaries.series(), []);
         summaries.record_unreadable(&existing.metadata);
         let line = summaries.series()[0][0].to_string();
         assert!(line.contains("phase=\"Initializing\""), "{line}");

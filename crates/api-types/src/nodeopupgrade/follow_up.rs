@@ -51,8 +51,7 @@ impl FollowUpStatus {
     pub fn verdict(&self) -> ImageVerdict {
         self.evidence
             .as_ref()
-            .map(|evidence| evidence.verdict)
-            .unwrap_or_default()
+            .map_or_default(|evidence| evidence.verdict)
     }
 
     /// Returns `true` if every node has a result.

@@ -25,11 +25,10 @@ pub(super) fn min_gibibytes(path: &Path) -> Option<u64> {
     let mut table = vec![0; 2 * BLOCK + ENTRIES * ENTRY_BYTES];
     File::open(path).ok()?.read_exact(&mut table).ok()?;
     let (header, entries) = table[BLOCK..].split_at(BLOCK);
+    let (entries, _) = entries.as_chunks::<ENTRY_BYTES>();
     let partition = |wanted: &str| {
-        entries
-            .chunks_exact(ENTRY_BYTES)
-            .find(|entry| name(entry) == wanted)
-            .and_then(blocks)
+        let entry = entries.iter().find(|entry| name(entry) == wanted)?;
+        blocks(entry)
     };
     let needed = if let Some(state) = partition(STATE) {
         state.end
@@ -50,19 +49,15 @@ pub(super) fn enlarge(path: &Path, gibibytes: u64) -> io::Result<()> {
 }
 
 /// Returns the blocks of a partition.
-fn blocks(entry: &[u8]) -> Option<Range<u64>> {
+fn blocks(entry: &[u8; ENTRY_BYTES]) -> Option<Range<u64>> {
     let number = |offset: usize| Some(u64::from_le_bytes(entry[offset..][..8].try_into().ok()?));
     Some(number(32)?..number(40)?.checked_add(1)?)
 }
 
 /// Returns the name of a partition: up to 36 characters in UTF-16.
-fn name(entry: &[u8]) -> String {
-    let units: Vec<u16> = entry[56..]
-        .chunks_exact(2)
-        .map(|pair| u16::from_le_bytes([pair[0], pair[1]]))
-        .take_while(|unit| *unit != 0)
-        .collect();
-    String::from_utf16_lossy(&units)
+fn name(entry: &[u8; ENTRY_BYTES]) -> String {
+    let name = String::from_utf16le_lossy(&entry[56..]);
+    name.split('\0').next().map_or_default(str::to_owned)
 }
 
 #[cfg(test)]

@@ -128,7 +128,7 @@ pub(super) fn record_origin(
         bases,
         conversion,
         changes: None,
-        warnings: earlier.map(|origin| origin.warnings).unwrap_or_default() + warnings,
+        warnings: earlier.map_or_default(|origin| origin.warnings) + warnings,
     };
     let text = serde_json::to_vec(&origin)?;
     write(&layout.path(paths::IMAGE_ORIGIN), text)

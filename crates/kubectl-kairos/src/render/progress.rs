@@ -123,7 +123,7 @@ fn rollback_steps(before: Option<&Operation>, after: &Operation) -> Vec<String> 
             })
             .collect()
     };
-    let known = before.map(lines).unwrap_or_default();
+    let known = before.map_or_default(lines);
     let mut current = lines(after);
     current.retain(|line| !known.contains(line));
     current
@@ -258,7 +258,10 @@ mod tests {
             changes(Some(&before), &after, Verbosity::Problems, at(600)),
             ["worker-3: Failed"]
         );
-        assert!(changes(Some(&after), &after, Verbosity::Steps, at(600)).is_empty());
+        assert_eq!(
+            changes(Some(&after), &after, Verbosity::Steps, at(600)),
+            [""; 0]
+        );
     }
 
     #[test]
@@ -295,7 +298,7 @@ mod tests {
         after.status.conditions = serde_json::from_value(conditions).unwrap();
         let log = |before| changes(Some(before), &after, Verbosity::Problems, at(0));
         assert_eq!(log(&before), [message]);
-        assert!(log(&after).is_empty());
+        assert_eq!(log(&after), [""; 0]);
     }
 
     #[test]
@@ -374,7 +377,7 @@ mod tests {
         let building = |step| artifact(&serde_json::json!({"phase": "Building", "step": step}));
         let first = building("1/6 prepare");
         let second = building("2/6 pull");
-        assert!(artifact_changes(Some(&first), &first).is_empty());
+        assert_eq!(artifact_changes(Some(&first), &first), [""; 0]);
         let lines = timestamped(&artifact_changes(Some(&first), &second), at(0));
         assert_eq!(
             plain(&lines),
@@ -396,7 +399,10 @@ mod tests {
                 "worker-1: warning: the host was reset"
             ]
         );
-        assert!(changes(Some(&running), &running, Verbosity::Steps, at(60)).is_empty());
+        assert_eq!(
+            changes(Some(&running), &running, Verbosity::Steps, at(60)),
+            [""; 0]
+        );
     }
 
     #[test]
@@ -409,6 +415,9 @@ mod tests {
             lines.concat().starts_with("nodeop/op is paused"),
             "{lines:?}"
         );
-        assert!(changes(Some(&paused), &paused, Verbosity::Problems, at(0)).is_empty());
+        assert_eq!(
+            changes(Some(&paused), &paused, Verbosity::Problems, at(0)),
+            [""; 0]
+        );
     }
 }

@@ -465,8 +465,7 @@ fn render_artifact(artifact: &Artifact, viewport: Viewport, now: Timestamp) -> V
                 step.started_at
                     .as_ref()
                     .zip(end)
-                    .map(|(start, end)| duration(end.duration_since(start.0).as_secs()))
-                    .unwrap_or_default(),
+                    .map_or_default(|(start, end)| duration(end.duration_since(start.0).as_secs())),
             ]
         });
         lines.push(String::new());

@@ -217,9 +217,7 @@ impl Operation {
             }
             let active = self.status.node_statuses.get(name);
             let entry = NodeStatus {
-                warnings: active
-                    .map(|active| active.warnings.clone())
-                    .unwrap_or_default(),
+                warnings: active.map_or_default(|active| active.warnings.clone()),
                 ..node.clone()
             };
             stage.status.node_statuses.insert(name.clone(), entry);
@@ -432,9 +430,7 @@ pub(crate) fn node_message(node: &NodeStatus) -> &str {
 
 /// Returns how long ago a time was.
 pub(crate) fn age(since: Option<&Time>, now: Timestamp) -> String {
-    since
-        .map(|since| duration(now.duration_since(since.0).as_secs()))
-        .unwrap_or_default()
+    since.map_or_default(|since| duration(now.duration_since(since.0).as_secs()))
 }
 
 #[cfg(test)]

@@ -49,7 +49,7 @@ fn verdict(machine: &Machine) -> String {
         ("NODE_ROLE", "control-plane".to_owned()),
         (
             "API_SERVER_VERSIONS",
-            minor.map(|minor| minor.to_string()).unwrap_or_default(),
+            minor.map_or_default(|minor| minor.to_string()),
         ),
     ];
     let message = node.run(&["preflight"]).termination;

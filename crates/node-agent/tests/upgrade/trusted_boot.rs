@@ -304,7 +304,7 @@ fn recovery_and_exclusions_are_rejected() {
             assert!(outcome.termination.starts_with(expected), "{outcome:?}");
         }
     }
-    assert!(node.partition() == before);
+    assert!(node.partition() == before, "the partition has changed");
 }
 
 #[test]
@@ -510,7 +510,7 @@ fn cancel_selects_running_system() {
     let node = Node::new();
     let installed = node.partition();
     assert_eq!(crate::cancel::cancel(&node.0).status, 0);
-    assert!(node.partition() == installed);
+    assert!(node.partition() == installed, "the partition has changed");
 
     node.upgrade();
     assert_eq!(crate::cancel::cancel(&node.0).status, 0);

@@ -297,7 +297,10 @@ fn reads_kubeconfigs_of_all_distributions() {
         machine.trial().unwrap().kubeconfig,
         "/etc/kubernetes/kubelet.conf"
     );
-    assert!(machine.read("run/rollback-watchdog/client-certificate") == bundle);
+    assert!(
+        machine.read("run/rollback-watchdog/client-certificate") == bundle,
+        "the copy differs"
+    );
     // The trial run fails if it cannot see that a healthy node has joined.
     machine.write("api", "0 absent\n");
     assert!(machine.trial().is_none());

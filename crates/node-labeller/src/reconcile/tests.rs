@@ -165,7 +165,7 @@ async fn node_is_labeled_once_then_idle() {
     let next = fixture.settle().await;
     assert_eq!(next, Next::After(Duration::from_hours(24)));
     assert_eq!(fixture.server.requests().len(), requests);
-    assert!(fixture.context.detections.nodes().is_empty());
+    assert_eq!(fixture.context.detections.nodes(), []);
 }
 
 #[tokio::test(start_paused = true)]
@@ -236,7 +236,7 @@ async fn reboot_or_controller_restart_discards_result() {
     fixture.settle().await;
     assert!(fixture.label("release").is_null());
     assert_eq!(fixture.created("pods").len(), 3);
-    assert!(fixture.created("events").is_empty());
+    assert_eq!(fixture.created("events"), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -280,7 +280,7 @@ async fn pod_of_disabled_or_removed_node_is_deleted() {
         assert!(!fixture.get(POD).is_null());
         sweep(&fixture.context, &cache(remaining)).await;
         assert!(fixture.get(POD).is_null());
-        assert!(fixture.context.detections.nodes().is_empty());
+        assert_eq!(fixture.context.detections.nodes(), []);
     }
 }
 

@@ -58,8 +58,7 @@ impl Listed for PodDisruptionBudget {
         self.spec
             .as_ref()
             .and_then(|spec| spec.selector.as_ref())
-            .map(LabelQuery::from_selector)
-            .unwrap_or_default()
+            .map_or_default(LabelQuery::from_selector)
     }
 
     fn stream(query: &Query<'_>, params: &ListParams) -> BoxStream<'static, kube::Result<Self>> {

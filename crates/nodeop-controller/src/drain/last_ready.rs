@@ -186,7 +186,7 @@ pub(super) async fn find(
 }
 
 fn explain_stuck_rollout(workload: &Workload, last: &str, unready: Option<String>) -> Explanation {
-    let example = unready.map(|pod| format!(" ({pod})")).unwrap_or_default();
+    let example = unready.map_or_default(|pod| format!(" ({pod})"));
     Explanation::new(
         format!(
             "The rollout of {workload} is stuck{example}. Its last Ready Pod, {last}, stays \

@@ -169,7 +169,7 @@ fn ended(object: ObjectReference, all: &[Condition], failed_nodes: Vec<String>) 
         } else {
             Phase::Failed
         },
-        reason: ready.map(|ready| ready.reason.clone()).unwrap_or_default(),
+        reason: ready.map_or_default(|ready| ready.reason.clone()),
         failed_nodes,
     }))
 }

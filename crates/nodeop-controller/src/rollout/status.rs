@@ -521,8 +521,7 @@ fn final_summary(
 
 fn not_examined(selection: &Selection) -> String {
     unexamined::explanation(&selection.unexamined)
-        .map(|explanation| format!(" {explanation}"))
-        .unwrap_or_default()
+        .map_or_default(|explanation| format!(" {explanation}"))
 }
 
 /// Warns about nodes that have fallen back in an earlier attempt. This attempt has no result for

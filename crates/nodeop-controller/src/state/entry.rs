@@ -110,14 +110,12 @@ pub(crate) fn apply(
     now: Timestamp,
 ) {
     let report = entry.report.clone().unwrap_or_default();
-    let watchdog = code_of::<WatchdogBlocker>(&report)
-        .map(|blocker| {
-            format!(
-                "The node has no rollback watchdog: {}",
-                blocker.explanation()
-            )
-        })
-        .unwrap_or_default();
+    let watchdog = code_of::<WatchdogBlocker>(&report).map_or_default(|blocker| {
+        format!(
+            "The node has no rollback watchdog: {}",
+            blocker.explanation()
+        )
+    });
     entry.internal.wait = None;
     let (reason, message) = match outcome {
         StepOutcome::InProgress => (None, sentences([activity(entry, purpose), &watchdog])),

@@ -118,9 +118,7 @@ pub(super) fn pod_id(pod: &Pod) -> String {
 /// Returns the word for the Pod's current run. The node's clock may be wrong, so its timestamp is
 /// only compared with its own earlier value.
 fn run_id(pod: &Pod) -> String {
-    let since = readiness_changed_at(pod)
-        .map(|time| time.to_string())
-        .unwrap_or_default();
+    let since = readiness_changed_at(pod).map_or_default(|time| time.to_string());
     let run = short_hash(&[&since, &restarts(pod).to_string()]);
     format!("{}{run:.4}", pod_id(pod))
 }

@@ -116,9 +116,7 @@ pub(super) fn stop(
     let in_progress = reported.current.as_deref();
     let message = format!(
         "The edit or retry takes effect when the nodes in progress have finished{}.",
-        in_progress
-            .map(|names| format!(": {names}"))
-            .unwrap_or_default()
+        in_progress.map_or_default(|names| format!(": {names}"))
     );
     let status = waiting(
         observed.upgrade,

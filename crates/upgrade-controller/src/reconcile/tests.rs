@@ -2,7 +2,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fake_apiserver::{ApiServer, Objects, cache};
-use kube::ResourceExt as _;
 use operator_runtime::api::Requests;
 use operator_runtime::reconcile::RETRY;
 use prometheus_client::registry::Registry;

@@ -42,8 +42,7 @@ pub(super) fn announce(status: &mut NodeOpUpgradeStatus) {
 fn describe_next_step(name: &str, node: FailedNode) -> String {
     node.next_step
         .describe(name)
-        .map(|advice| format!(" {advice}"))
-        .unwrap_or_default()
+        .map_or_default(|advice| format!(" {advice}"))
 }
 
 /// Returns a space and the sentences about the node's fallback, or nothing if it has none.
@@ -53,8 +52,7 @@ fn describe_fallback(name: &str, entry: &NodeStatus) -> String {
         .as_ref()
         .filter(|fallback| fallback.phase != FallbackPhase::Cancelled)
         .and_then(|_| entry.describe_fallback(name))
-        .map(|fallback| format!(" {fallback}"))
-        .unwrap_or_default()
+        .map_or_default(|fallback| format!(" {fallback}"))
 }
 
 /// Copies the fallbacks of failed nodes and their messages from the NodeOp, which follows them
@@ -209,15 +207,14 @@ fn describe_version(rollback: &NodeStatus) -> String {
         .report
         .as_deref()
         .and_then(|report| report.split_once(' '))
-        .map(|(_, version)| format!(" It runs {version}."))
-        .unwrap_or_default()
+        .map_or_default(|(_, version)| format!(" It runs {version}."))
 }
 
 /// Returns a space and the sentences about the workloads that a rollback has not brought back.
 fn remaining_damage(rollback: &NodeStatus) -> Option<String> {
     // Status compaction may have left only the reason.
     let why = warning(rollback, NodeReason::WorkloadsNotReady).or(rollback.message.as_deref());
-    let why = why.map(|why| format!(" {why}")).unwrap_or_default();
+    let why = why.map_or_default(|why| format!(" {why}"));
     let damage = format!(" The damage is not over.{why}");
     rollback.leaves_workloads_down().then_some(damage)
 }
@@ -269,8 +266,7 @@ fn describe_rolled_back(status: &NodeOpUpgradeStatus) -> String {
     status
         .rolled_back
         .as_ref()
-        .map(|names| format!(" Rolled back to the previous image: {names}."))
-        .unwrap_or_default()
+        .map_or_default(|names| format!(" Rolled back to the previous image: {names}."))
 }
 
 fn in_progress(
@@ -350,8 +346,7 @@ fn finished(
         let fallback = status
             .node_statuses
             .get(name)
-            .map(|entry| describe_fallback(name, entry))
-            .unwrap_or_default();
+            .map_or_default(|entry| describe_fallback(name, entry));
         let why = node.message.as_deref().unwrap_or_default();
         let others: Vec<&String> = rollback
             .nodes

@@ -59,7 +59,7 @@ async fn helm_reinstall_continues_operations() {
     }
     // As docs/uninstall.md says, the NodeOp keeps its finalizer and the node its cordon.
     let left = fixture.node_op(&work).await.unwrap();
-    assert!(!left.finalizers().is_empty());
+    assert_ne!(left.finalizers(), [""; 0]);
     assert!(fixture.is_cordoned().await);
 
     fixture.helm(&install).await.assert_success();

@@ -354,8 +354,7 @@ fn complete_manifest(page: &str, manifest: &str) -> String {
     };
     let missing = required
         .filter(|(name, _)| !manifest.contains(&format!("\n  {name}:")))
-        .map(|(name, value)| format!("  {name}: {value}\n"))
-        .unwrap_or_default();
+        .map_or_default(|(name, value)| format!("  {name}: {value}\n"));
     format!(
         "apiVersion: {version}\nkind: {kind}\nmetadata: {{name: piece}}\nspec:\n{missing}{fields}"
     )

@@ -75,7 +75,10 @@ fn git_url_matches_checkout() {
     let directory = copy();
     let from_url = build(&commit(directory.path()));
     let default = directory.path().join("deploy/default");
-    assert!(from_url == build(default.to_str().unwrap()));
+    assert!(
+        from_url == build(default.to_str().unwrap()),
+        "the builds differ"
+    );
 }
 
 #[test]

@@ -238,7 +238,7 @@ async fn quota_below_replicas_stops_nothing() {
     shop.upgrade().await;
     // The ReplicaSet has failed so often that it would replace a Pod only minutes later.
     let skip_backoff = async {
-        for attempt in 0.. {
+        for attempt in 0..u32::MAX {
             let retry = json!({"metadata": {"annotations": {"retry": attempt.to_string()}}});
             objects::patch(&shop.app.api::<Deployment>(), "web", retry).await;
             tokio::time::sleep(Duration::from_secs(2)).await;

@@ -339,7 +339,7 @@ async fn drain_reports_and_awaits_blocking_pdb() {
         names.sort_unstable();
         names
     };
-    assert!(evicted().is_empty());
+    assert_eq!(evicted(), [""; 0]);
     objects::delete(&pdbs, "db").await;
     assert_eq!(world.finished("op").await.phase, Some(Phase::Completed));
     world.wait_until_clean("op", &[node]).await;

@@ -52,7 +52,7 @@ fn deleted_operation_holds_rebooting_node() {
             !fixture.is_cordoned(name).await,
             "released when it is up again"
         );
-        assert!(fixture.reboot_pods("given-up").await.is_empty());
+        assert_eq!(fixture.reboot_pods("given-up").await, []);
         // No Pod has verified the change, so the next NodeOp of this name must not skip the node.
         let marks = fixture
             .take_annotation(name, ANNOTATION_UNVERIFIED_COMMANDS)

@@ -163,7 +163,7 @@ async fn running(client: &Client, namespace: &str, labels: &str) -> String {
     let mut found = Vec::new();
     let runs = wait::until(async || {
         let listed = pods.list(&selector).await;
-        found = listed.map(|listed| listed.items).unwrap_or_default();
+        found = listed.map_or_default(|listed| listed.items);
         found.len() == 1 && is_ready(&found[0])
     })
     .await;

@@ -37,7 +37,7 @@ fn empty_from_is_reported() {
             ("/kairos/values/Base", "debian:13"),
         ]);
         let error = prepare(&sandbox.layout, &plan(TEMPLATE)).err();
-        let error = error.map(|error| error.to_string()).unwrap_or_default();
+        let error = error.map_or_default(|error| error.to_string());
         let is_named = error.starts_with("the first FROM of the Dockerfile names no image");
         assert_eq!(is_named, is_empty, "{dockerfile}: {error}");
     }

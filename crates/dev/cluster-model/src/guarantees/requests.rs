@@ -192,8 +192,7 @@ impl World {
             .collect();
         let has_daemon = self
             .workload(Profile::Daemon)
-            .map(|app| self.pods_of(app))
-            .unwrap_or_default()
+            .map_or_default(|app| self.pods_of(app))
             .iter()
             .filter(|pod| !self.may_be_crash_looping(pod, node))
             .any(|pod| self.pods[pod.name()].node == node && self.is_serving(pod));

@@ -113,7 +113,7 @@ impl Entry {
             ""
         };
         let others = without(&self.text, &["title", "sort-key", "efi", "uki"]);
-        let counter = tries.map(|tries| format!("+{tries}")).unwrap_or_default();
+        let counter = tries.map_or_default(|tries| format!("+{tries}"));
         (
             format!("{id}{counter}{EXTENSION}"),
             format!(

@@ -416,7 +416,7 @@ mod tests {
                     .to_string()
                     .starts_with("checksum mismatch")
             );
-            assert!(directories.downloaded().is_empty());
+            assert_eq!(directories.downloaded(), [""; 0]);
         }
     }
 
@@ -433,7 +433,7 @@ mod tests {
             "kubectl exec failed: pods/exec is forbidden"
         );
         assert!(error.is::<ExecFailed>());
-        assert!(directories.downloaded().is_empty());
+        assert_eq!(directories.downloaded(), [""; 0]);
     }
 
     #[tokio::test]
@@ -445,7 +445,7 @@ mod tests {
         ]);
         let mut uki = file("my-uki/", b"");
         assert!(directories.download(RELIABLE, &uki).await.is_err());
-        assert!(directories.downloaded().is_empty());
+        assert_eq!(directories.downloaded(), [""; 0]);
         // The artifact-controller's tests have the same files and checksum.
         uki.sha256 = "3c731a0a9a375e7385695a8fc784eec2dd324b31df1aece94cb504e2b2411746".into();
         directories.download(RELIABLE, &uki).await.unwrap();

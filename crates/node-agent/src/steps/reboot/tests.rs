@@ -94,6 +94,10 @@ impl Host {
     }
 }
 
+#[expect(
+    clippy::unused_async_trait_impl,
+    reason = "the host acts when it is polled"
+)]
 impl Power for Host {
     async fn sync(&self) {
         self.note("sync");

@@ -50,12 +50,10 @@ pub(super) fn run(target: &Target<'_>) -> Result<StepResult, Failure> {
             };
             let log = notes
                 .find(Note::Journal)
-                .map(|path| format!(" Its log is in {path}."))
-                .unwrap_or_default();
+                .map_or_default(|path| format!(" Its log is in {path}."));
             let files = ImageFiles::new(&target.node_root)
                 .describe_restored(&*target.boot_loader())
-                .map(|files| format!(" {files}"))
-                .unwrap_or_default();
+                .map_or_default(|files| format!(" {files}"));
             Some(format!(
                 "{new} {problem}.{log} The node is back on {previous}.{files}"
             ))

@@ -288,9 +288,7 @@ fn failed(
     let message = match deadline {
         Some(seconds) if reason == DEADLINE_EXCEEDED && !is_ended(job) => format!(
             "The command did not finish within {seconds} s (spec.activeDeadlineSeconds){}.",
-            cause
-                .map(|cause| format!(": {}", cause.as_clause()))
-                .unwrap_or_default()
+            cause.map_or_default(|cause| format!(": {}", cause.as_clause()))
         )
         .into(),
         _ => cause.unwrap_or_else(|| format!("The Job failed with {reason}: {message}.").into()),

@@ -1,7 +1,6 @@
 use api_types::names::{ANNOTATION_CORDONED_BY, ANNOTATION_DO_NOT_DISRUPT, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::NodeState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use super::*;
@@ -129,8 +128,7 @@ fn reason(choice: &Selection) -> String {
     choice
         .blocker
         .as_ref()
-        .map(|found| found.reason.to_string())
-        .unwrap_or_default()
+        .map_or_default(|found| found.reason.to_string())
 }
 
 #[test]
