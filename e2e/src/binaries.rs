@@ -48,12 +48,9 @@ pub(crate) fn directory() -> anyhow::Result<PathBuf> {
         return Ok(PathBuf::from(directory));
     }
     let own = std::env::current_exe().context("failed to find the running binary")?;
-    let directory = own
-        .parent()
-        .context("the running binary has no directory")?;
-    // Cargo puts test binaries into `deps`, one level below the other binaries.
-    if directory.ends_with("deps") {
-        return Ok(directory.parent().unwrap_or(directory).to_owned());
-    }
-    Ok(directory.to_owned())
+    // Cargo puts test binaries somewhere below `build`, which is beside the other binaries.
+    own.ancestors()
+        .find(|directory| directory.join("build").is_dir())
+        .map(PathBuf::from)
+        .with_context(|| format!("cargo has not built this binary; set {DIRECTORY_VARIABLE}"))
 }

@@ -1,6 +1,7 @@
 //! `cargo xtask agent`: builds the node agent as a static binary, the form in which images ship it.
 
 use std::{
+    collections::BTreeSet,
     env, fs,
     path::PathBuf,
     process::{ExitCode, Stdio},
@@ -16,6 +17,13 @@ use crate::{
 };
 
 const LIBRARY: &str = "node_agent";
+
+/// The compiled library of the agent.
+struct Library {
+    file: PathBuf,
+    /// The directories with its dependencies. Cargo reports them, and may change their layout.
+    directories: BTreeSet<PathBuf>,
+}
 
 pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<ExitCode> {
     build(workspace)?;
@@ -39,12 +47,15 @@ fn build_silently(workspace: &Workspace) -> anyhow::Result<()> {
     fs::create_dir_all(&directory).with_context(failed)?;
     let unfinished = tempfile::tempdir_in(&directory).with_context(failed)?;
     let binary = unfinished.path().join(AGENT);
+    let search_path = library
+        .directories
+        .iter()
+        .map(|directory| format!("-Ldependency={}", directory.display()));
     let mut rustc = workspace.command(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
     rustc
         .args(["crates/node-agent/src/main.rs", "--edition=2024"])
-        .arg(format!("--extern={LIBRARY}={}", library.display()))
-        .arg("-L")
-        .arg(workspace.binaries().join("deps"))
+        .arg(format!("--extern={LIBRARY}={}", library.file.display()))
+        .args(search_path)
         .args(STATIC)
         .args(["-C", "strip=symbols", "-o"])
         .arg(&binary);
@@ -56,21 +67,26 @@ fn build_silently(workspace: &Workspace) -> anyhow::Result<()> {
     fs::rename(binary, directory.join(AGENT)).with_context(failed)
 }
 
-/// Builds the agent's library as the tests do, and returns its file.
-fn library(workspace: &Workspace) -> anyhow::Result<PathBuf> {
+/// Builds the agent's library as the tests do.
+fn library(workspace: &Workspace) -> anyhow::Result<Library> {
     let output = workspace
         .build_binaries([AGENT])
         .args(["--quiet", "--message-format=json-render-diagnostics"])
         .stderr(Stdio::inherit())
         .output()
         .context("failed to start cargo")?;
-    Message::parse_stream(&*output.stdout)
-        .find_map(|message| match message {
-            Ok(Message::CompilerArtifact(built)) if built.target.name == LIBRARY => {
-                built.filenames.into_iter().next()
-            }
-            _ => None,
-        })
-        .map(PathBuf::from)
-        .context("failed to build the node agent; see the compiler errors above")
+    let mut file = None;
+    let mut directories = BTreeSet::new();
+    for message in Message::parse_stream(&*output.stdout) {
+        let Ok(Message::CompilerArtifact(built)) = message else {
+            continue;
+        };
+        let parents = built.filenames.iter().filter_map(|file| file.parent());
+        directories.extend(parents.map(PathBuf::from));
+        if built.target.name == LIBRARY {
+            file = built.filenames.into_iter().next().map(PathBuf::from);
+        }
+    }
+    let file = file.context("failed to build the node agent; see the compiler errors above")?;
+    Ok(Library { file, directories })
 }
