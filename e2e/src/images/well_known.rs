@@ -64,18 +64,35 @@ pub fn binary_with_libraries(path: &str, source: &Path) -> anyhow::Result<Image>
         .output()
         .with_context(failed)?;
     let list = String::from_utf8(output.stdout).with_context(failed)?;
-    // Lines are `NAME => /PATH (ADDRESS)` or `/PATH (ADDRESS)`. The vDSO has no path.
-    let libraries: Vec<&str> = list
-        .lines()
-        .filter_map(|line| line.split_whitespace().find(|word| word.starts_with('/')))
-        .collect();
+    let libraries = library_paths(&list);
     let mut binaries = vec![(path, source)];
-    binaries.extend(
-        libraries
-            .iter()
-            .map(|library| (*library, Path::new(*library))),
-    );
+    binaries.extend(libraries.iter().map(|(path, source)| (&**path, *source)));
     Image::from_binaries(ImageConfig::default(), &binaries)
+}
+
+/// Returns the path in the image and on this machine of each library in the output of ldd.
+///
+/// An image has no `ld.so.cache`, so its loader would not find the libraries of a compiler in
+/// `/opt`. They all go beside the C library.
+fn library_paths(list: &str) -> Vec<(String, &Path)> {
+    let lines: Vec<Vec<&str>> = list
+        .lines()
+        .map(|line| line.split_whitespace().collect())
+        .collect();
+    let directory = lines.iter().find_map(|words| match words[..] {
+        ["libc.so.6", "=>", source, _] => source.strip_suffix("libc.so.6"),
+        _ => None,
+    });
+    let directory = directory.unwrap_or("/lib/");
+    let paths = lines.iter().filter_map(|words| match words[..] {
+        [name, "=>", source, _] if !name.starts_with('/') => {
+            Some((format!("{directory}{name}"), Path::new(source)))
+        }
+        // The binary names its loader by path. The vDSO has no file.
+        [loader, ..] if loader.starts_with('/') => Some((loader.to_owned(), Path::new(loader))),
+        _ => None,
+    });
+    paths.collect()
 }
 
 fn base(config: ImageConfig, busybox: &Path) -> anyhow::Result<Image> {
@@ -96,4 +113,26 @@ fn applets(busybox: &Path) -> anyhow::Result<Vec<String>> {
         .filter(|applet| *applet != "busybox")
         .map(str::to_owned)
         .collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn libraries_go_where_loader_looks() {
+        let list = "\tlinux-vdso.so.1 (0x00007f9f6725a000)
+\tlibgcc_s.so.1 => /opt/lib/libgcc_s.so.1 (0x00007f9f6721b000)
+\tlibc.so.6 => /lib64/libc.so.6 (0x00007f9f6481e000)
+\t/lib64/ld-linux-x86-64.so.2 (0x00007f9f6725c000)";
+        let loader = "/lib64/ld-linux-x86-64.so.2";
+        let expected = [
+            ("/lib64/libgcc_s.so.1", "/opt/lib/libgcc_s.so.1"),
+            ("/lib64/libc.so.6", "/lib64/libc.so.6"),
+            (loader, loader),
+        ]
+        .map(|(path, source)| (path.to_owned(), Path::new(source)));
+        assert_eq!(library_paths(list), expected);
+        assert_eq!(library_paths("\tstatically linked"), []);
+    }
 }
