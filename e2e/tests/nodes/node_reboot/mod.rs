@@ -8,7 +8,7 @@ mod registry;
 mod stall;
 mod workload;
 
-use api_types::names::{ANNOTATION_UNVERIFIED_COMMANDS, ANNOTATION_WORKLOADS};
+use api_types::names::ANNOTATION_UNVERIFIED_COMMANDS;
 use api_types::nodeop::{NodePhase, NodeReason, Phase, RebootStatus};
 use e2e::nodes::{End, NodeSpec};
 use e2e::shared::SharedCluster;
@@ -114,14 +114,11 @@ fn failed_command_reboots_nothing() {
         fixture.create("corrected", spec).await;
         let status = fixture.finished("corrected").await;
         assert_eq!(status.phase, Some(Phase::Completed), "{status:#?}");
-        // The second NodeOp has not rebooted the node, so the records of the failure stay.
+        // The second NodeOp has not rebooted the node, so the mark of the failure stays.
         let marks = fixture
             .take_annotation(NODES[0], ANNOTATION_UNVERIFIED_COMMANDS)
             .await;
         assert!(marks.contains("failing"), "{marks}");
-        fixture
-            .take_annotation(NODES[0], ANNOTATION_WORKLOADS)
-            .await;
         fixture.assert_released(&NODES).await;
         assert_eq!(
             NODES.map(|node| fixture.ends(node).len()),
