@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use api_types::nodeopupgrade::{NodeOpUpgradeStatus, UpgradePhase};
 use api_types::{NodeConfig, NodeOp, NodeOpUpgrade, OSArtifact};
 use e2e::cluster::{Cluster, ControlPlane};
-use e2e::operator::{self, CONTROLLERS, NAMESPACE, PLUGIN};
+use e2e::operator::{self, CONTROLLERS, PLUGIN};
 use e2e::world::has_finished;
 use e2e::{progress, wait};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -30,6 +30,10 @@ use crate::arguments::{Shape, Size};
 use crate::kubelet::{Kubelet, State};
 use crate::waits::Waits;
 use crate::{objects, workloads};
+
+/// The namespace of the plugin's account. In the operator's namespace, the check of the RBAC rules
+/// would take the account for a controller.
+pub(crate) const USER_NAMESPACE: &str = "default";
 
 /// Timeout of any wait.
 pub(crate) const TIMEOUT: Duration = Duration::from_mins(30);
@@ -77,9 +81,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {{name: {PLUGIN}}}
 roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}}
-subjects: [{{kind: ServiceAccount, namespace: {NAMESPACE}, name: {PLUGIN}}}]"
+subjects: [{{kind: ServiceAccount, namespace: {USER_NAMESPACE}, name: {PLUGIN}}}]"
         );
-        cluster.apply_yaml_in(NAMESPACE, &user).await?;
+        cluster.apply_yaml_in(USER_NAMESPACE, &user).await?;
         let client = cluster.client()?;
         let kubelet = Arc::new(Kubelet::new(client.clone()));
         let waits = Waits::default();

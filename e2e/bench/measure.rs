@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use e2e::operator::{self, NAMESPACE, PLUGIN, Spec};
+use e2e::operator::{self, PLUGIN, Spec};
 use e2e::port::Port;
 use e2e::proxy::Proxy;
 use e2e::supervisor::ProcessHandle;
@@ -16,7 +16,7 @@ use tokio::process::Command;
 use tokio::time::sleep;
 
 use crate::arguments::Arguments;
-use crate::fixture::{Fixture, TIMEOUT, http_get};
+use crate::fixture::{Fixture, TIMEOUT, USER_NAMESPACE, http_get};
 use crate::float;
 use crate::meter::{Meter, Traffic};
 use crate::table::{self, Cost, Line};
@@ -148,7 +148,7 @@ impl<'a> Bench<'a> {
         let tags = TAGS_PER_NODE * self.fixture.size.nodes;
         let proxy = self.plugin.proxy(cluster, PLUGIN, tags).await?;
         let kubeconfig = cluster
-            .service_account_kubeconfig_via(&proxy.url(), NAMESPACE, PLUGIN)
+            .service_account_kubeconfig_via(&proxy.url(), USER_NAMESPACE, PLUGIN)
             .await?;
         let (limit, exit_code) = match per {
             Per::Minute => (self.window(1), TIMED_OUT),
