@@ -9,6 +9,7 @@ pub(crate) mod follow;
 mod gzip;
 pub(crate) mod kubeconfig;
 mod last_read;
+pub(crate) mod nodes;
 pub(crate) mod pod_logs;
 pub(crate) mod registry;
 pub(crate) mod upgrades;

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use crate::client::connection::Connection;
 use crate::client::find;
+use crate::client::nodes;
 use crate::client::registry::Registry;
 use crate::flags::given;
 use crate::output::text::one_line;
@@ -118,9 +119,9 @@ pub(crate) async fn plan(
     let mut plan = plan::decide(upgrade, stage, lookup, &command("status"), now);
     if stage == Stage::Completed && plan.action == Action::Keep {
         // Only name these nodes, because an administrator may have rolled them back on purpose.
-        let nodes = connection.nodes().await.unwrap_or_default();
-        plan.reasons
-            .extend(summary::drift(upgrade, &nodes, &command("retry")));
+        let nodes = nodes::for_operation(connection, upgrade).await;
+        let drift = summary::drift(upgrade, &nodes.unwrap_or_default(), &command("retry"));
+        plan.reasons.extend(drift);
     }
     Ok(plan)
 }
@@ -190,7 +191,7 @@ impl<'a> Source<'a> {
             Reading::Version(current) => {
                 let mut channel = Channel::new(self.repository, tag, current);
                 if channel.has_kairos_form() {
-                    channel.fit_to(&connection.nodes().await?, node_selector)?;
+                    channel.fit_to(&nodes::summaries(connection).await?, node_selector)?;
                 }
                 (self.note)(&channel.describe());
                 self.follow_versions(&channel).await

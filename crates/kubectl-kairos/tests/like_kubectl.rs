@@ -116,7 +116,7 @@ fn respond(path: &str) -> Value {
     let items = match path.rsplit('/').next() {
         Some("kairos") => return upgrade,
         Some("nodeopupgrades") if !path.contains("/team/") => vec![upgrade],
-        Some("nodes") => vec![node],
+        Some("nodes") => return fake_apiserver::node_table(&json!([node])),
         _ => Vec::new(),
     };
     json!({"metadata": {}, "items": items})

@@ -24,6 +24,7 @@ mod call;
 mod objects;
 mod selector;
 mod server;
+mod table;
 mod user_input;
 
 pub use cache::cache;
@@ -32,4 +33,5 @@ pub use json_patch::merge;
 pub use objects::Objects;
 pub use selector::matches_selector;
 pub use server::{ApiServer, Reply};
+pub use table::node_table;
 pub use user_input::{hostile, places};

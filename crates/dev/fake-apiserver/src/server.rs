@@ -14,26 +14,50 @@ use tower_test::mock::SendResponse;
 
 use crate::call::{Answer, Call, rejection};
 use crate::objects::Objects;
+use crate::table::node_table;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Sends the response to one request.
 struct Responder {
     channel: SendResponse<Response<Body>>,
-    /// `true` if the request accepts only the metadata of one object.
-    wants_metadata: bool,
+    format: Format,
     sent_bytes: Arc<AtomicUsize>,
+}
+
+/// What the header `Accept` of a request asks for.
+#[derive(Clone, Copy)]
+enum Format {
+    Whole,
+    /// Only the metadata of one object.
+    Metadata,
+    /// A list of Nodes as a table.
+    Table,
+}
+
+impl Format {
+    fn from_header(accept: &str) -> Self {
+        if accept.contains("as=PartialObjectMetadata;") {
+            Self::Metadata
+        } else if accept.contains("as=Table;") {
+            Self::Table
+        } else {
+            Self::Whole
+        }
+    }
 }
 
 impl Responder {
     fn send_json(self, code: u16, body: &Value) {
-        let text = if self.wants_metadata && code < 300 {
-            let metadata = &body["metadata"];
-            json!({"apiVersion": "meta.k8s.io/v1", "kind": "PartialObjectMetadata",
-                "metadata": metadata})
-            .to_string()
-        } else {
-            body.to_string()
+        let text = match self.format {
+            Format::Metadata if code < 300 => {
+                let metadata = &body["metadata"];
+                json!({"apiVersion": "meta.k8s.io/v1", "kind": "PartialObjectMetadata",
+                    "metadata": metadata})
+                .to_string()
+            }
+            Format::Table if body["items"].is_array() => node_table(&body["items"]).to_string(),
+            Format::Whole | Format::Metadata | Format::Table => body.to_string(),
         };
         self.send(code, text);
     }
@@ -68,8 +92,7 @@ fn connect(
                 .map(|value| value.to_str().unwrap());
             let responder = Responder {
                 channel,
-                wants_metadata: accept
-                    .is_some_and(|types| types.contains("as=PartialObjectMetadata;")),
+                format: Format::from_header(accept.unwrap_or_default()),
                 sent_bytes: Arc::clone(&sent_bytes),
             };
             take(call, responder);

@@ -7,15 +7,12 @@ use std::process::{self, ExitCode};
 use anyhow::{anyhow, ensure};
 use http::{HeaderValue, header};
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::Node;
-use kube::api::{
-    ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams,
-};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::config::ExecConfig;
 use kube::{Api, Client, Config, Error, Resource, ResourceExt as _};
 use operator_runtime::client::{Clients, deadline, ignore_proxy_of_environment};
 use operator_runtime::names::is_object_name;
-use operator_runtime::{shutdown, untrusted};
+use operator_runtime::shutdown;
 use serde_json::Value;
 
 use crate::client::last_read::LastRead;
@@ -208,15 +205,14 @@ impl Connection {
             .await
     }
 
-    /// Returns all nodes of the cluster.
-    pub(crate) async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
-        let mut client = self.client().clone();
-        if !self.disable_compression {
-            client = gzip::accepting(client);
+    /// Returns the client for long lists.
+    pub(super) fn compressing_client(&self) -> Client {
+        let client = self.client().clone();
+        if self.disable_compression {
+            client
+        } else {
+            gzip::accepting(client)
         }
-        let api: Api<Node> = Api::all(client);
-        let all = ListParams::default();
-        self.call("list nodes", untrusted::list(&api, &all)).await
     }
 
     /// Creates the object of a manifest in the namespace, and returns it. Sends the request once,

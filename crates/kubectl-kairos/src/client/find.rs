@@ -11,6 +11,7 @@ use operator_runtime::names::is_object_name;
 use operator_runtime::untrusted;
 
 use crate::client::connection::Connection;
+use crate::client::nodes;
 use crate::request::explain::{Inaccessible, if_accessible};
 use crate::state::controller::{Controller, Installation, may_restart_controllers};
 use crate::state::inventory::Inventory;
@@ -263,7 +264,7 @@ pub(crate) async fn inventory(
     connection: &Connection,
     operation: &Operation,
 ) -> anyhow::Result<Inventory> {
-    let nodes = connection.nodes().await?;
+    let nodes = nodes::for_operation(connection, operation).await?;
     // After a retry or an edit, only the NodeOp of an upgrade says which nodes are left.
     let node_op = match &operation.status.node_op_name {
         Some(name) if operation.kind == Kind::Upgrade => {

@@ -1,8 +1,7 @@
 //! Compresses long responses in transit, as kubectl does.
 //!
-//! The plugin reads a small part of each Node, but the API server cannot select fields, and neither
-//! its metadata nor its table has the boot ID. Nodes are much alike, so their list compresses well.
-//! kube's feature `gzip` would also be compiled into the controllers, and apply to their watches.
+//! Nodes are much alike, so their list compresses well. kube's feature `gzip` would also be
+//! compiled into the controllers, and apply to their watches.
 
 use std::io::Read as _;
 
@@ -54,6 +53,7 @@ mod tests {
 
     use super::*;
     use crate::client::connection::Connection;
+    use crate::client::nodes;
     use crate::testing::PERMISSIONS;
 
     /// Returns a Node whose size comes from its images, which most nodes share.
@@ -87,7 +87,7 @@ mod tests {
             std::future::ready(response.body(Body::from(body)))
         });
         let connection = Connection::with_client(Client::new(server, "default"), PERMISSIONS);
-        assert_eq!(connection.nodes().await.unwrap().len(), 100);
+        assert_eq!(nodes::whole(&connection).await.unwrap().len(), 100);
         let sent = sent.load(Ordering::Relaxed);
         assert!(sent < whole / 10, "{sent} of {whole} bytes");
     }

@@ -210,9 +210,10 @@ mod tests {
 
     #[tokio::test]
     async fn summary_names_omitted_control_plane() {
-        let workers = r#"{"metadata": {}, "items": [{"metadata": {"name": "worker"}}]}"#;
+        let workers =
+            fake_apiserver::node_table(&serde_json::json!([{"metadata": {"name": "worker"}}]));
         for (status, is_named) in [("200 OK", true), ("403 Forbidden", false)] {
-            let response = (status.to_owned(), workers.to_owned());
+            let response = (status.to_owned(), workers.to_string());
             let connection = connection_to(PERMISSIONS, move |_, _| response.clone()).await;
             let mut upgrade = operation("Completed", &[]);
             upgrade.kind = Kind::Upgrade;

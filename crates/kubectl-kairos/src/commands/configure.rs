@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 
 use crate::client::connection::Connection;
 use crate::client::follow::Follower;
+use crate::client::nodes;
 use crate::client::watch::watch;
 use crate::client::{files, find, upgrades};
 use crate::commands::upgrade::edit;
@@ -192,7 +193,7 @@ async fn apply(
     let mut lines = vec![format!("nodeconfig/{name} {}", outcome?)];
     let mut details =
         before.map_or_else(Vec::new, |before| edit::differences(before, &spec.stored));
-    let nodes = connection.nodes().await.ok();
+    let nodes = nodes::summaries(connection).await.ok();
     details.push(edit::selection(&spec, nodes.as_deref()));
     if spec.paused {
         let resume = connection.command(&format!("kubectl kairos resume {name}"));

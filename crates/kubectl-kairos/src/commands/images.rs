@@ -10,6 +10,7 @@ use kairos_host::version::tag::{self, Reading};
 use kube::ResourceExt as _;
 
 use crate::client::connection::Connection;
+use crate::client::nodes;
 use crate::client::registry::Registry;
 use crate::flags::{ConnectionFlags, given};
 use crate::output::terminal::{note, print};
@@ -144,7 +145,7 @@ pub(crate) async fn run(
     arguments: &ImagesArguments,
 ) -> anyhow::Result<ExitCode> {
     let connection = Connection::open(flags, PERMISSIONS).await?;
-    let nodes = connection.nodes().await?;
+    let nodes = nodes::whole(&connection).await?;
     let registry = Registry::new(
         given(Some(&arguments.registry)).unwrap_or(PUBLISHER),
         given(arguments.ca_file.as_ref()).map(Path::new),

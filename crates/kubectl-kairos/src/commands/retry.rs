@@ -17,6 +17,7 @@ use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use crate::client::find;
+use crate::client::nodes;
 use crate::client::upgrades::{self, Subject};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal;
@@ -222,7 +223,7 @@ pub(crate) async fn run(
     };
     check(&operation)?;
     let nodes = if checks_all_nodes(&operation) {
-        connection.nodes().await.unwrap_or_default()
+        nodes::whole(&connection).await.unwrap_or_default()
     } else {
         Vec::new()
     };

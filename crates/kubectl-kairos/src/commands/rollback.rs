@@ -22,6 +22,7 @@ use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
 use crate::client::connection::Connection;
+use crate::client::nodes;
 use crate::client::watch::watch;
 use crate::flags::{ConnectionFlags, DryRunFlags};
 use crate::output::terminal;
@@ -119,7 +120,7 @@ pub(crate) async fn run(
         .map(|node| node.strip_prefix("node/").unwrap_or(node))
         .collect();
     let connection = Connection::open(flags, PERMISSIONS).await?;
-    let known = connection.nodes().await?;
+    let known = nodes::whole(&connection).await?;
     let upgrades = node_ops_of_upgrades(&connection).await?;
     let image = match &arguments.agent_image {
         Some(image) => AgentImage::without_secrets(image),

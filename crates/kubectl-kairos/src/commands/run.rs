@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use crate::client::connection::Connection;
 use crate::client::follow::Follower;
+use crate::client::nodes;
 use crate::client::pod_logs;
 use crate::client::upgrades;
 use crate::client::watch::watch;
@@ -221,7 +222,7 @@ async fn run_with_reboot(
     mut manifest: Value,
 ) -> anyhow::Result<ExitCode> {
     let connection = Connection::open(flags, REBOOT_PERMISSIONS).await?;
-    let mut nodes = connection.nodes().await?;
+    let mut nodes = nodes::whole(&connection).await?;
     nodes.retain(|node| selector::matches(&manifest["spec"]["nodeSelector"], node.labels()));
     // Without a matching node, the NodeOp would keep waiting, and might reboot a node that matches
     // weeks later.

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::follow::CONTROLLER_DELAY;
+use crate::client::nodes;
 use crate::client::upgrades;
 use crate::client::watch::{next_step, watch};
 use crate::flags::ConnectionFlags;
@@ -158,8 +159,7 @@ async fn print_overview_as_json(connection: &Connection, scope: Scope) -> anyhow
         !item.labels().contains_key(LABEL_NODEOPUPGRADE)
             || item.metadata.deletion_timestamp.is_some()
     });
-    let nodes: Vec<Value> = connection
-        .nodes()
+    let nodes: Vec<Value> = nodes::summaries(connection)
         .await?
         .iter()
         .map(overview::node_as_json)
@@ -175,7 +175,10 @@ async fn print_overview(connection: &Connection, scope: Scope) -> anyhow::Result
         width: terminal::width(),
         max_lines: Some(2),
     });
-    let (listing, nodes) = tokio::join!(find::list_all(connection, scope), connection.nodes());
+    let (listing, nodes) = tokio::join!(
+        find::list_all(connection, scope),
+        nodes::with_warnings(connection)
+    );
     let objects: Vec<Object> = listing
         .objects
         .into_iter()

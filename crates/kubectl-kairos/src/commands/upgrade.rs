@@ -25,6 +25,7 @@ use tokio::time::timeout;
 use crate::client::connection::Connection;
 use crate::client::find;
 use crate::client::follow::Follower;
+use crate::client::nodes;
 use crate::client::upgrades::PREVIEW_PREFIX;
 use crate::client::watch::watch;
 use crate::commands::retry;
@@ -256,7 +257,7 @@ pub(crate) async fn run(
         return show_preview(&connection, &manifest, !arguments.no_preflight).await;
     }
     connection.create::<NodeOpUpgrade>(&manifest).await?;
-    let nodes = connection.nodes().await.ok();
+    let nodes = nodes::summaries(&connection).await.ok();
     terminal::print(&[
         format!("nodeopupgrade/{name} created"),
         format!("  {}", edit::selection(&requested.into(), nodes.as_deref())),
@@ -398,7 +399,7 @@ async fn edit_upgrade(
     let spec = edit::edited_spec(&upgrade.spec.stored, requested);
     let patch = difference(&upgrade.spec.stored, &spec.stored);
     // Not every user may list the nodes.
-    let nodes = connection.nodes().await.ok();
+    let nodes = nodes::summaries(connection).await.ok();
     let outcome = match &patch {
         None => "unchanged",
         Some(_) if arguments.preview => "would be edited",

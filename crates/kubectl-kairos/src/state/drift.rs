@@ -9,6 +9,7 @@ use api_types::nodeopupgrade::UpgradePhase;
 use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 
+use crate::state::inventory::other_boot_state;
 use crate::state::operation::{Kind, Operation};
 
 /// Returns `true` for a completed upgrade of the active system that no later one has superseded.
@@ -27,27 +28,29 @@ pub(crate) fn drifted_nodes<'a>(
     upgrade: &Operation,
     nodes: impl IntoIterator<Item = &'a Node>,
 ) -> Vec<String> {
-    if !is_current_upgrade(upgrade) {
-        return Vec::new();
-    }
+    nodes
+        .into_iter()
+        .filter(|node| may_have_drifted(upgrade, node) && current_boot_state(node).is_some())
+        .map(Node::name_any)
+        .collect()
+}
+
+/// Returns `true` if the node had the image of the upgrade, and its metadata shows another system.
+/// That metadata may be from an earlier boot.
+pub(crate) fn may_have_drifted(upgrade: &Operation, node: &Node) -> bool {
     let status = &upgrade.status;
-    let installed = status
+    let had_image = status
+        .node_statuses
+        .get(&node.name_any())
+        .is_some_and(|entry| entry.has_succeeded() || entry.is_up_to_date());
+    let is_in_other_slot = matches!(other_boot_state(node), Some("passive" | "recovery"));
+    let has_other_digest = status
         .image
         .as_ref()
-        .and_then(|image| image.digest.as_ref());
-    let had_image = |node: &&Node| {
-        let entry = status.node_statuses.get(&node.name_any());
-        entry.is_some_and(|entry| entry.has_succeeded() || entry.is_up_to_date())
-    };
-    let has_left = |node: &&Node| {
-        let digests = installed.zip(node.annotations().get(ANNOTATION_IMAGE_DIGEST));
-        current_boot_state(node).is_some_and(|state| {
-            matches!(state, "passive" | "recovery")
-                || digests.is_some_and(|(installed, running)| installed != running)
-        })
-    };
-    let nodes = nodes.into_iter().filter(had_image).filter(has_left);
-    nodes.map(Node::name_any).collect()
+        .and_then(|image| image.digest.as_ref())
+        .zip(node.annotations().get(ANNOTATION_IMAGE_DIGEST))
+        .is_some_and(|(installed, running)| installed != running);
+    is_current_upgrade(upgrade) && had_image && (is_in_other_slot || has_other_digest)
 }
 
 #[cfg(test)]

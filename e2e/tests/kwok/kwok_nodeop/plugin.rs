@@ -3,9 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use api_types::names::ANNOTATION_NEXT_BOOT;
+use api_types::next_boot::{Installation, NextBoot};
 use api_types::nodeop::{NodeOp, NodeStep};
 use api_types::nodeopupgrade::UpgradePhase;
-use api_types::{NodeOpUpgrade, OSArtifact};
+use api_types::{NodeExt as _, NodeOpUpgrade, OSArtifact};
 use e2e::assets::{self, Tool};
 use e2e::command::RunAsync as _;
 use e2e::objects;
@@ -13,11 +15,12 @@ use e2e::operator;
 use e2e::wait::{TIMEOUT, eventually};
 use e2e::world::LABEL;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
+use kube::Api;
 use kube::api::{Patch, PatchParams};
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::Command;
@@ -213,6 +216,39 @@ async fn status_shows_steps_and_pause() {
     let output = kairos(&world, &["status", "other"]).await;
     let missing = "no nodeopupgrade or nodeconfig or nodeop or osartifact named other";
     assert!(output.stderr.contains(missing), "{output:?}");
+}
+
+/// The plugin reads the table of `kubectl get nodes`, whose format only a real API server shows.
+#[tokio::test]
+async fn overview_agrees_with_node_objects() {
+    let world = World::new(cluster().await, "plugin-overview").await;
+    let names = world.nodes(2, &[("kairos.io/release", "v4.1.2")]).await;
+    world.kubectl(&["cordon", &names[1]]).await;
+    let nodes: Api<Node> = Api::all(world.client.clone());
+    let cordoned = nodes.get(&names[1]).await.unwrap();
+    let next_boot = NextBoot {
+        image: "os:2".to_owned(),
+        boot_id: cordoned.info().unwrap().boot_id.clone(),
+        upgrade: "default/gone".to_owned(),
+        installation: Installation::Finished,
+    };
+    let annotation = format!("{ANNOTATION_NEXT_BOOT}={}", next_boot.to_annotation());
+    world
+        .kubectl(&["annotate", "node", &names[1], &annotation])
+        .await;
+
+    let output = kairos(&world, &["status", "-o", "json"]).await;
+    let overview: Value = serde_json::from_str(&output.stdout).unwrap();
+    for (name, is_cordoned) in names.iter().zip([false, true]) {
+        let expected = json!({
+            "name": name, "kairos": "v4.1.2", "kubernetes": cordoned.kubelet_version(),
+            "otherBootState": null, "ready": true, "cordoned": is_cordoned,
+        });
+        let shown = overview["nodes"].as_array().unwrap();
+        assert!(shown.contains(&expected), "{expected} in {shown:?}");
+    }
+    let warning = format!("{} boots os:2 next", names[1]);
+    expect(&world, "status", 0, &warning).await;
 }
 
 /// Runs `status op --watch` on a pseudo-terminal, with these environment variables.
