@@ -5,6 +5,7 @@
 
 pub(crate) mod after_last_node;
 pub(crate) mod audit;
+mod compaction;
 pub(crate) mod degradation;
 pub(crate) mod fallbacks;
 mod first_nodes;

@@ -19,7 +19,7 @@ use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{Selection, Stop, View, select_repairs};
 use crate::rollout::windows::Opening;
-use crate::rollout::{degradation, status, validate, windows};
+use crate::rollout::{compaction, degradation, validate, windows};
 use crate::state::blocker::Blocker;
 use crate::state::entry::has_preflight;
 use crate::state::observed::{JobResult, job_result};
@@ -97,7 +97,7 @@ async fn check_start(
         selection.defer_all(blocker);
         return Ok(());
     }
-    if status::size(view.entries) > status::FULL_BYTES {
+    if compaction::size(view.entries) > compaction::FULL_BYTES {
         let message = "The status of one NodeOp cannot hold more nodes. Split the operation by \
              nodeSelector.";
         selection.defer_all(Blocker::new(Reason::TooManyNodes, message));

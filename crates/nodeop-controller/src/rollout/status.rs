@@ -4,13 +4,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use api_types::agent::{NodeRole, UpgradeCode};
+use api_types::agent::UpgradeCode;
 use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, types};
 use api_types::finished::{Finished, OperationResult, UNKNOWN_RESULT};
 use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODEOPUPGRADE};
 use api_types::nodeop::{
-    InternalStatus, NodeCounts, NodeOp, NodeOpSpec, NodeOpStatus, NodePhase, NodeReason,
-    NodeStatus, NodeStep, Phase, held_up_nodes, main_failure, should_retry,
+    InternalStatus, NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeStatus, NodeStep,
+    Phase, held_up_nodes, main_failure, should_retry,
 };
 use api_types::rollout::RolloutStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -20,18 +20,11 @@ use operator_runtime::conditions;
 use operator_runtime::text::one_line;
 
 use crate::rollout::selection::{Selection, Stop};
-use crate::rollout::{degradation, unexamined};
+use crate::rollout::{compaction, degradation, unexamined};
 use crate::state::blocker::Blocker;
 use crate::state::observed::label;
 use crate::state::text::{first_few, sentences};
 
-/// If the entries exceed this size in bytes, the entries of finished nodes keep only their result.
-/// The API server rejects objects of about 1.5 MiB.
-const COMPACT_BYTES: usize = 512 * 1024;
-/// Number of entries below which a status cannot reach that size, so that it need not be measured.
-const MIN_COMPACT_ENTRIES: usize = 100;
-/// Size of the entries, in bytes, above which no further node starts.
-pub(crate) const FULL_BYTES: usize = 900 * 1024;
 /// Maximum bytes of the message of a condition.
 const MAX_CONDITION_BYTES: usize = 1024;
 /// Maximum bytes of one node's message in the message of the operation.
@@ -166,9 +159,9 @@ pub(crate) fn next(
             });
         }
     }
-    let is_large = entries.len() >= MIN_COMPACT_ENTRIES && size(&entries) > COMPACT_BYTES;
+    let is_large = compaction::is_needed(&entries);
     if is_large {
-        compact(&mut entries, &node_op.spec);
+        compaction::compact(&mut entries, &node_op.spec);
     }
     for (name, entry) in entries
         .iter_mut()
@@ -728,65 +721,6 @@ fn current(entries: &BTreeMap<String, NodeStatus>) -> Option<String> {
             format!("{name} ({})", step.name())
         })
     })
-}
-
-/// Returns the size of the entries in bytes of JSON.
-pub(crate) fn size(entries: &BTreeMap<String, NodeStatus>) -> usize {
-    serde_json::to_vec(entries).map_or(0, |json| json.len())
-}
-
-/// Keeps the status of a large operation small enough for the API server. Every field that a
-/// decision reads stays.
-fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
-    for entry in entries.values_mut() {
-        if entry.phase.is_terminal() {
-            let is_watched = entry.internal.watched_until.is_some();
-            if !is_watched {
-                entry.internal.verified_boot_id = None;
-            }
-            if !is_watched && !spec.rollout.include_new_nodes {
-                entry.internal.node_uid = None;
-            }
-            if entry.phase != NodePhase::Failed {
-                entry.report = None;
-            }
-            *entry = NodeStatus {
-                phase: entry.phase,
-                reason: entry.reason,
-                reboot_status: entry.reboot_status,
-                state: entry.state,
-                cordon: entry.cordon,
-                fallback: entry.fallback.take(),
-                role: entry.role.filter(|role| *role == NodeRole::ControlPlane),
-                report: entry.report.take(),
-                internal: InternalStatus {
-                    watched_until: entry.internal.watched_until.take(),
-                    verified_boot_id: entry.internal.verified_boot_id.take(),
-                    recheck: entry.internal.recheck,
-                    pod_lacks_image: entry.internal.pod_lacks_image,
-                    broken_workloads: std::mem::take(&mut entry.internal.broken_workloads),
-                    evidence: entry.internal.evidence.take(),
-                    has_returned: entry.internal.has_returned,
-                    has_left_image: entry.internal.has_left_image,
-                    is_undone: entry.internal.is_undone,
-                    node_uid: entry.internal.node_uid.take(),
-                    ..InternalStatus::default()
-                },
-                ..NodeStatus::default()
-            };
-        } else {
-            entry.message = None;
-            entry.internal.wait = None;
-        }
-    }
-    // If the status is still too large, drop the recorded runs of Pods. A soak then notices only
-    // the Pods that are not Ready at the time of a check.
-    if size(entries) > FULL_BYTES {
-        entries
-            .values_mut()
-            .filter_map(|entry| entry.internal.workloads.as_mut())
-            .for_each(|wait| wait.runs.clear());
-    }
 }
 
 #[cfg(test)]

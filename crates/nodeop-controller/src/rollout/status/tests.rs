@@ -286,7 +286,7 @@ fn large_status_fits_and_keeps_results() {
         .map(|name| (name.as_str(), failed.clone()))
         .collect();
     let status = status(&all, &Selection::default());
-    assert!(size(&status.node_statuses) < FULL_BYTES);
+    assert!(compaction::size(&status.node_statuses) < compaction::FULL_BYTES);
     let entry = &status.node_statuses["node-4999"];
     assert_eq!((entry.phase, entry.reason), (failed.phase, failed.reason));
     assert!(

@@ -1,0 +1,78 @@
+//! Keeps the status of a large operation small. Pure.
+
+use std::collections::BTreeMap;
+
+use api_types::agent::NodeRole;
+use api_types::nodeop::{InternalStatus, NodeOpSpec, NodePhase, NodeStatus};
+
+/// If the entries exceed this size in bytes, the entries of finished nodes keep only their result.
+/// The API server rejects objects of about 1.5 MiB.
+const COMPACT_BYTES: usize = 512 * 1024;
+/// Number of entries below which a status cannot reach that size, so that it need not be measured.
+const MIN_COMPACT_ENTRIES: usize = 100;
+/// Size of the entries, in bytes, above which no further node starts.
+pub(super) const FULL_BYTES: usize = 900 * 1024;
+
+/// Returns `true` if the entries have to be [compacted](compact).
+pub(super) fn is_needed(entries: &BTreeMap<String, NodeStatus>) -> bool {
+    entries.len() >= MIN_COMPACT_ENTRIES && size(entries) > COMPACT_BYTES
+}
+
+/// Returns the size of the entries in bytes of JSON.
+pub(super) fn size(entries: &BTreeMap<String, NodeStatus>) -> usize {
+    serde_json::to_vec(entries).map_or(0, |json| json.len())
+}
+
+/// Keeps the status of a large operation small enough for the API server. Every field that a
+/// decision reads stays.
+pub(super) fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpSpec) {
+    for entry in entries.values_mut() {
+        if entry.phase.is_terminal() {
+            let is_watched = entry.internal.watched_until.is_some();
+            if !is_watched {
+                entry.internal.verified_boot_id = None;
+            }
+            if !is_watched && !spec.rollout.include_new_nodes {
+                entry.internal.node_uid = None;
+            }
+            if entry.phase != NodePhase::Failed {
+                entry.report = None;
+            }
+            *entry = NodeStatus {
+                phase: entry.phase,
+                reason: entry.reason,
+                reboot_status: entry.reboot_status,
+                state: entry.state,
+                cordon: entry.cordon,
+                fallback: entry.fallback.take(),
+                role: entry.role.filter(|role| *role == NodeRole::ControlPlane),
+                report: entry.report.take(),
+                internal: InternalStatus {
+                    watched_until: entry.internal.watched_until.take(),
+                    verified_boot_id: entry.internal.verified_boot_id.take(),
+                    recheck: entry.internal.recheck,
+                    pod_lacks_image: entry.internal.pod_lacks_image,
+                    broken_workloads: std::mem::take(&mut entry.internal.broken_workloads),
+                    evidence: entry.internal.evidence.take(),
+                    has_returned: entry.internal.has_returned,
+                    has_left_image: entry.internal.has_left_image,
+                    is_undone: entry.internal.is_undone,
+                    node_uid: entry.internal.node_uid.take(),
+                    ..InternalStatus::default()
+                },
+                ..NodeStatus::default()
+            };
+        } else {
+            entry.message = None;
+            entry.internal.wait = None;
+        }
+    }
+    // If the status is still too large, drop the recorded runs of Pods. A soak then notices only
+    // the Pods that are not Ready at the time of a check.
+    if size(entries) > FULL_BYTES {
+        entries
+            .values_mut()
+            .filter_map(|entry| entry.internal.workloads.as_mut())
+            .for_each(|wait| wait.runs.clear());
+    }
+}
