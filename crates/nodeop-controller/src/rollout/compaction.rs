@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use api_types::agent::NodeRole;
-use api_types::nodeop::{InternalStatus, NodeOpSpec, NodePhase, NodeStatus};
+use api_types::agent::{NodeRole, UpgradeCode, code_of};
+use api_types::nodeop::{InternalStatus, NodeOpSpec, NodePhase, NodeReason, NodeStatus};
 
 /// If the entries exceed this size in bytes, the entries of finished nodes keep only their result.
 /// The API server rejects objects of about 1.5 MiB.
@@ -35,9 +35,6 @@ pub(super) fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpS
             if !is_watched && !spec.rollout.include_new_nodes {
                 entry.internal.node_uid = None;
             }
-            if entry.phase != NodePhase::Failed {
-                entry.report = None;
-            }
             *entry = NodeStatus {
                 phase: entry.phase,
                 reason: entry.reason,
@@ -46,7 +43,7 @@ pub(super) fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpS
                 cordon: entry.cordon,
                 fallback: entry.fallback.take(),
                 role: entry.role.filter(|role| *role == NodeRole::ControlPlane),
-                report: entry.report.take(),
+                report: essential_report(entry),
                 internal: InternalStatus {
                     watched_until: entry.internal.watched_until.take(),
                     verified_boot_id: entry.internal.verified_boot_id.take(),
@@ -74,5 +71,41 @@ pub(super) fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpS
             .values_mut()
             .filter_map(|entry| entry.internal.workloads.as_mut())
             .for_each(|wait| wait.runs.clear());
+    }
+}
+
+/// Returns the part of a finished node's report that decisions read. The code of a skipped node says
+/// whether the node has the image.
+fn essential_report(entry: &NodeStatus) -> Option<String> {
+    let report = entry.report.as_deref()?;
+    match (entry.phase, entry.reason) {
+        (NodePhase::Failed, _) => Some(report.to_owned()),
+        (_, Some(NodeReason::Skipped)) => {
+            code_of::<UpgradeCode>(report).map(|code| code.to_string())
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{node_op, parse, plain};
+
+    /// Pods on a node that was up to date test the image, and a node that was newer is checked
+    /// again after an edit.
+    #[test]
+    fn skipped_node_keeps_its_code() {
+        for (report, expected) in [
+            ("UpToDate v4.1.2", "UpToDate"),
+            ("NewerVersion v4.2.0", "NewerVersion"),
+        ] {
+            let entry = json!({"phase": "Completed", "reason": "Skipped", "report": report});
+            let mut entries = parse(&json!({"a": entry}));
+            compact(&mut entries, &node_op(&plain()).spec);
+            assert_eq!(entries["a"].report.as_deref(), Some(expected));
+        }
     }
 }

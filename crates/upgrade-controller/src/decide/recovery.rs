@@ -142,7 +142,7 @@ fn remaining_nodes(
     active.iter().filter(is_remaining).map(pending).collect()
 }
 
-/// Returns `true` if a node was verified or already ran the image. Status compaction drops the
+/// Returns `true` if a node was verified or already ran the image. A stored status may lack the
 /// report that says why a node was skipped, so such a node counts too. That is safe, because the
 /// node agent checks the running image again.
 fn may_run_image(entry: &NodeStatus) -> bool {
