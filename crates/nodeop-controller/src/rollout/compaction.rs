@@ -1,4 +1,8 @@
 //! Keeps the status of a large operation small. Pure.
+//!
+//! Each step of a node stores the entries of all nodes again. So from a hundred entries on, the
+//! nodes that have succeeded lose their boot IDs as soon as nothing reads them ([`trim`]). The
+//! fields that users read stay until the API server would reject the object ([`compact`]).
 
 use std::collections::BTreeMap;
 
@@ -8,14 +12,27 @@ use api_types::nodeop::{InternalStatus, NodeOpSpec, NodePhase, NodeReason, NodeS
 /// If the entries exceed this size in bytes, the entries of finished nodes keep only their result.
 /// The API server rejects objects of about 1.5 MiB.
 const COMPACT_BYTES: usize = 512 * 1024;
-/// Number of entries below which a status cannot reach that size, so that it need not be measured.
-const MIN_COMPACT_ENTRIES: usize = 100;
+/// Number of entries from which an operation is large. A smaller status cannot reach that size.
+const LARGE_ENTRIES: usize = 100;
 /// Size of the entries, in bytes, above which no further node starts.
 pub(super) const FULL_BYTES: usize = 900 * 1024;
 
+/// Drops the boot IDs that the completed nodes of a large operation no longer need.
+pub(super) fn trim(entries: &mut BTreeMap<String, NodeStatus>) {
+    if entries.len() < LARGE_ENTRIES {
+        return;
+    }
+    for entry in entries.values_mut().filter(|entry| entry.has_succeeded()) {
+        entry.internal.boot_id = None;
+        if entry.internal.watched_until.is_none() {
+            entry.internal.verified_boot_id = None;
+        }
+    }
+}
+
 /// Returns `true` if the entries have to be [compacted](compact).
 pub(super) fn is_needed(entries: &BTreeMap<String, NodeStatus>) -> bool {
-    entries.len() >= MIN_COMPACT_ENTRIES && size(entries) > COMPACT_BYTES
+    entries.len() >= LARGE_ENTRIES && size(entries) > COMPACT_BYTES
 }
 
 /// Returns the size of the entries in bytes of JSON.
@@ -93,6 +110,32 @@ mod tests {
 
     use super::*;
     use crate::testing::{node_op, parse, plain};
+
+    #[test]
+    fn only_watch_keeps_boot_id_in_large_operation() {
+        let entry = |phase, watched_until: Option<&str>| {
+            let internal =
+                json!({"bootID": "1", "verifiedBootID": "2", "watchedUntil": watched_until});
+            parse::<NodeStatus>(&json!({"phase": phase, "jobName": "job", "internal": internal}))
+        };
+        let watched = Some("2027-01-15T09:00:00Z");
+        for (count, before, expected) in [
+            (100, entry("Completed", None), [None, None]),
+            (100, entry("Completed", watched), [None, Some("2")]),
+            (100, entry("Failed", None), [Some("1"), Some("2")]),
+            (100, entry("Running", None), [Some("1"), Some("2")]),
+            (99, entry("Completed", None), [Some("1"), Some("2")]),
+        ] {
+            let mut entries = (0..count)
+                .map(|number| (number.to_string(), before.clone()))
+                .collect();
+            trim(&mut entries);
+            let mut wanted = before;
+            [wanted.internal.boot_id, wanted.internal.verified_boot_id] =
+                expected.map(|id| id.map(str::to_owned));
+            assert_eq!(entries["0"], wanted);
+        }
+    }
 
     /// Pods on a node that was up to date test the image, and a node that was newer is checked
     /// again after an edit.

@@ -176,6 +176,8 @@ pub(crate) fn next(
             Some(Time(now))
         };
     }
+    // After the times, because `lastUpdated` says when a node has finished.
+    compaction::trim(&mut entries);
     let mut after = NodeOpStatus {
         phase: Some(summary.phase),
         start_time: before
