@@ -11,6 +11,7 @@ mod corrections;
 mod finished;
 mod late_fallbacks;
 mod nodes;
+mod status_change;
 mod store;
 
 use api_types::conditions::Reason;

@@ -74,8 +74,9 @@ impl OtherOperations {
         nodes: &BTreeMap<String, Arc<Node>>,
     ) -> Self {
         let mut others = Self::default();
-        if has_preflight(spec) {
-            let operations = other_operations(context, owner);
+        let operations = other_operations(context, owner);
+        // A large operation has a Job for each of its finished nodes.
+        if has_preflight(spec) && !operations.is_empty() {
             for job in context.caches.jobs.state() {
                 if let Some((node, other)) = node_and_owner(&job, &operations) {
                     let jobs = others.jobs.entry(node.to_owned()).or_default();

@@ -7,8 +7,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Resource as _, ResourceExt as _};
 use operator_runtime::api::Result;
 use operator_runtime::stored::{self, Stored};
-use operator_runtime::text::as_stored;
 
+use super::status_change::{excerpts, with_changes_as_stored};
 use crate::cleanup;
 use crate::context::{Context, WatchedNodeOp};
 use crate::observe::admission::explain_error;
@@ -104,7 +104,8 @@ pub(super) async fn write_status(
         return Ok(Some(Box::new(node_op.clone())));
     }
     after.last_updated = Some(Time(now));
-    let written = requests.write_status(node_op, &after).await;
+    let [from, to] = excerpts(&before, &after);
+    let written = requests.change_status(node_op, Some(&from), &to).await;
     if matches!(written, Ok(None)) {
         metrics.reconciles.status_conflicts.inc();
         return Ok(None);
@@ -120,19 +121,6 @@ pub(super) async fn write_status(
     metrics.reconciles.status_writes.inc();
     metrics.changed(&before, &after, now);
     Ok(written.map(Box::new))
-}
-
-/// Applies [`as_stored`], but not to the entries that are stored already, which are nearly all.
-fn with_changes_as_stored(before: &NodeOpStatus, mut after: NodeOpStatus) -> NodeOpStatus {
-    let mut unchanged = after
-        .node_statuses
-        .extract_if(.., |name, entry| {
-            before.node_statuses.get(name) == Some(entry)
-        })
-        .collect();
-    after = as_stored(after);
-    after.node_statuses.append(&mut unchanged);
-    after
 }
 
 /// Writes to the status why the controller cannot reconcile the operation, and leaves the node

@@ -31,12 +31,27 @@ impl Requests {
         object: &K,
         after: &K::Status,
     ) -> Result<Option<K>> {
+        self.change_status(object, object.status(), after).await
+    }
+
+    /// Like [`write_status`](Self::write_status), with the change from `before` to `after`. Both
+    /// may leave out the same unchanged parts of the status.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`write_status`](Self::write_status).
+    pub async fn change_status<K: Namespaced + HasStatus<Status: Serialize>>(
+        &self,
+        object: &K,
+        before: Option<&K::Status>,
+        after: &K::Status,
+    ) -> Result<Option<K>> {
         let namespace = object.namespace().unwrap_or_default();
         let name = object.name_any();
         let kind = K::kind(&()).to_lowercase();
         let mut after = json!(after);
         flatten_messages(&mut after);
-        let change = difference(&json!(object.status()), &after);
+        let change = difference(&json!(before), &after);
         let patch = StatusPatch {
             action: format!("write the status of {kind} {namespace}/{name}"),
             resource: Request::new(K::url_path(&(), Some(&namespace))),
@@ -49,10 +64,10 @@ impl Requests {
         };
         let key = Key::new::<K>(&namespace, &patch.name);
         let copy = self.copies.get(&key);
-        let before = copy
+        let known = copy
             .filter(|copy| copy.matches(object.meta()))
             .and_then(|copy| serde_json::from_str(&copy.json).ok());
-        let Some(stored) = unless_changed(patch.send(self, before).await)? else {
+        let Some(stored) = unless_changed(patch.send(self, known).await)? else {
             return Ok(None);
         };
         let written = K::deserialize(&stored).map_err(|error| ApiError::Failed {
