@@ -1,5 +1,5 @@
 //! Edits a NodeConfig for a virtual machine, with GRUB and with Trusted Boot. One machine serves
-//! all cases, and each result is printed as it ends. Only `cargo xtask test vm` runs it.
+//! all edits, and each result is printed as it ends. Only `cargo xtask test vm` runs it.
 
 use std::time::Duration;
 
@@ -69,6 +69,14 @@ impl Outcome {
             ..Self::completed()
         }
     }
+
+    fn without_good_edit(self) -> Self {
+        Self {
+            setting: String::new(),
+            extension: String::new(),
+            ..self
+        }
+    }
 }
 
 struct Test {
@@ -80,6 +88,17 @@ struct Test {
 }
 
 impl Test {
+    async fn start(log: &str, mode: BootMode) -> Self {
+        let fixture = Fixture::start_with(log, mode, |_, _| Ok(())).await.unwrap();
+        fixture.machine.run(PREPARE).await.unwrap();
+        let (unit, _) = kubelet(&fixture.distribution);
+        Self {
+            fixture,
+            drop_in: format!("/etc/systemd/system/{unit}.service.d/90-bad.conf"),
+            failed: Vec::new(),
+        }
+    }
+
     async fn run(&self, script: &str) -> String {
         let output = self.fixture.machine.run(script).await;
         output.unwrap_or_else(|error| format!("{error:#}"))
@@ -172,25 +191,25 @@ fn extension_stages(version: &str, url: &str) -> Value {
     })
 }
 
-async fn edits_are_kept_or_undone(log: &str, mode: BootMode) {
-    let fixture = Fixture::start_with(log, mode, |_, _| Ok(())).await.unwrap();
-    fixture.machine.run(PREPARE).await.unwrap();
-    let (unit, binary) = match fixture.distribution {
+/// Returns the unit that runs the kubelet, and its binary.
+fn kubelet(distribution: &Distribution) -> (&'static str, &'static str) {
+    match distribution {
         Distribution::Kubelet => ("kubelet", "usr/bin/kubelet"),
         Distribution::K3s(_) => ("k3s", "usr/bin/k3s"),
         Distribution::K0s(_) => ("k0scontroller", "usr/bin/k0s"),
-    };
+    }
+}
+
+async fn edits_are_kept_or_undone(log: &str, mode: BootMode) {
+    let mut test = Test::start(log, mode).await;
+    let fixture = &test.fixture;
+    let (_, binary) = kubelet(&fixture.distribution);
     let publish = |scripts: &[(&str, &str)]| fixture.publish_extension("tool", scripts).unwrap();
     let good_url = publish(&[("usr/bin/tool", "#!/bin/sh\necho good\n")]);
     let bad_url = publish(&[
         ("usr/bin/tool", "#!/bin/sh\necho bad\n"),
         (binary, "#!/bin/sh\nexit 1\n"),
     ]);
-    let mut test = Test {
-        fixture,
-        drop_in: format!("/etc/systemd/system/{unit}.service.d/90-bad.conf"),
-        failed: Vec::new(),
-    };
 
     let setting = json!({"path": SETTING, "permissions": "0600", "content": CONTENT});
     let good = json!({"write_files": [setting], "stages": extension_stages("1", &good_url)});
@@ -218,31 +237,38 @@ async fn edits_are_kept_or_undone(log: &str, mode: BootMode) {
 
     // After the bad edits, so that the record of the good edit has to outlast three restores.
     let other = json!({"path": "/etc/rancher/other", "permissions": "0600", "content": "other"});
-    let dropped = |outcome| Outcome {
-        setting: String::new(),
-        extension: String::new(),
-        ..outcome
-    };
-    let case = "dropped file and extension";
     let config = json!({"write_files": [other]});
-    test.edit(case, &config, LONG, dropped(Outcome::completed()))
+    let expected = Outcome::completed().without_good_edit();
+    test.edit("dropped file and extension", &config, LONG, expected)
         .await;
 
-    // Last, because nothing else would repair the machine. The bad boot has no place to be counted.
+    println!("{}", test.fixture.times);
+    assert_eq!(test.failed, Vec::<&str>::new());
+    assert!(message.contains(FAILING_STEP), "{message}");
+}
+
+/// This case has a machine of its own, because the edits alone take over two hours without KVM.
+async fn lost_partition_is_undone(log: &str, mode: BootMode) {
+    const EARLIER: &str = "#cloud-config\nname: earlier\n";
+    let mut test = Test::start(log, mode).await;
+    let file = format!("/oem/91_{NAME}.yaml");
+    test.run(&format!("printf '{EARLIER}' > {file}")).await;
+
     let layout = json!({
         "environment_file": "/run/cos/cos-layout.env", "environment": {"VOLUMES": ""},
     });
-    let bad = json!({"write_files": [other], "stages": {"rootfs": [layout]}});
+    let bad = json!({"stages": {"rootfs": [layout]}});
+    // The bad boot has no place to be counted.
     let rescued = Outcome {
         boots: 1,
-        ..dropped(Outcome::undone())
+        ..Outcome::undone().without_good_edit()
     };
     test.edit("lost persistent partition", &bad, SHORT, rescued)
         .await;
 
     println!("{}", test.fixture.times);
     assert_eq!(test.failed, Vec::<&str>::new());
-    assert!(message.contains(FAILING_STEP), "{message}");
+    assert_eq!(test.run(&format!("cat {file}")).await, EARLIER);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -253,4 +279,14 @@ async fn edits_with_grub() {
 #[tokio::test(flavor = "multi_thread")]
 async fn edits_with_trusted_boot() {
     edits_are_kept_or_undone("trusted-configuration", BootMode::TrustedBoot).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_partition_with_grub() {
+    lost_partition_is_undone("partition", BootMode::Grub).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_partition_with_trusted_boot() {
+    lost_partition_is_undone("trusted-partition", BootMode::TrustedBoot).await;
 }
