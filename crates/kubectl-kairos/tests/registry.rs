@@ -44,7 +44,7 @@ async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, challenge: &st
         ];
         let labels = labels.map(|(name, value)| (format!("kairos.io/{name}"), value));
         let node = json!({"metadata": {"name": "worker-1", "labels": Value::from_iter(labels)}});
-        ("200 OK", json!({"metadata": {}, "items": [node]}))
+        ("200 OK", fake_apiserver::node_table(&json!([node])))
     } else if request.contains(LOGIN) {
         ("200 OK", json!({"name": "kairos/hadron", "tags": [TAG]}))
     } else {
