@@ -8,6 +8,7 @@ use api_types::nodeop::NodeFallback;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use operator_runtime::names::truncate;
 use serde_json::{Value, json};
 
 use crate::output::text::{Severity, Wrap, one_line, wrapped_table};
@@ -15,6 +16,9 @@ use crate::render::summary::abbreviate_names;
 use crate::state::inventory::{kairos_version, other_boot_state};
 use crate::state::object::{Object, Scope};
 use crate::state::operation::{Kind, age};
+
+/// A kubelet may report any text as its version, and each row is padded to the longest.
+const MAX_VERSION_BYTES: usize = 64;
 
 /// Returns one row per object. The NodeOp of an upgrade is represented by the upgrade, except while
 /// that NodeOp is being deleted. The upgrade may be gone long before its nodes are released.
@@ -76,7 +80,8 @@ pub(crate) fn versions(nodes: &[Node], wrap: Option<Wrap>) -> Vec<String> {
             (false, false) => Severity::Error.paint("NotReady"),
             (false, true) => Severity::Error.paint("NotReady,SchedulingDisabled"),
         };
-        let key = [kairos, one_line(node.kubelet_version()), status];
+        let kubernetes = truncate(node.kubelet_version(), MAX_VERSION_BYTES);
+        let key = [kairos, one_line(&kubernetes), status];
         groups.entry(key).or_default().push(node.name_any());
     }
     let rows = groups.into_iter().map(|(key, names)| {
@@ -210,6 +215,20 @@ mod tests {
         v2       -            Ready,SchedulingDisabled   1       d
         v2       -            Ready                      2       b, c
         ");
+    }
+
+    /// Each row is padded to the longest value, which any kubelet chooses.
+    #[test]
+    fn long_kubelet_version_is_shortened() {
+        let mut node = cluster_node("a", "v1").1;
+        let info = node
+            .status
+            .get_or_insert_default()
+            .node_info
+            .get_or_insert_default();
+        info.kubelet_version = "v".repeat(5000);
+        let text = plain(&versions(&[node], None));
+        assert!(text.lines().all(|line| line.len() < 120), "{text}");
     }
 
     #[test]
