@@ -14,7 +14,7 @@ use crate::client::follow::{Poll, Poller};
 use crate::output::terminal::{self, LiveView, note, print};
 use crate::output::text::Severity;
 use crate::render::progress::{Verbosity, artifact_changes, changes, timestamped};
-use crate::render::summary::{groups, omitted_control_plane};
+use crate::render::summary::{self, groups, omitted_control_plane};
 use crate::render::view::{self, Footer, Screen, Viewport};
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind};
@@ -60,7 +60,24 @@ pub(crate) fn next_step(connection: &Connection, object: &Object) -> Option<Stri
     let Object::Operation(operation) = object else {
         return None;
     };
-    operation.advice(&connection.command(&format!("kubectl kairos retry {}", operation.name())))
+    operation.advice(&retry_command(connection, operation))
+}
+
+/// Names the nodes that have left the image of a completed upgrade, and says what to do.
+pub(crate) fn drift(
+    connection: &Connection,
+    operation: &Operation,
+    inventory: &Inventory,
+) -> Option<String> {
+    summary::drift(
+        operation,
+        inventory.nodes(),
+        &retry_command(connection, operation),
+    )
+}
+
+fn retry_command(connection: &Connection, operation: &Operation) -> String {
+    connection.command(&format!("kubectl kairos retry {}", operation.name()))
 }
 
 /// Prints each change as a line, followed by a summary. Returns the finished object.
@@ -107,6 +124,7 @@ async fn summary(connection: &Connection, operation: &Operation) -> Vec<String> 
         && let Ok(inventory) = find::inventory(connection, operation).await
     {
         lines.extend(omitted_control_plane(operation, &inventory).map(str::to_owned));
+        lines.extend(drift(connection, operation, &inventory));
     }
     lines
 }
@@ -189,6 +207,11 @@ async fn draw(
         viewport,
         Timestamp::now(),
     ))?;
+    if let Object::Operation(operation) = &object
+        && let Some(drift) = drift(connection, operation, &inventory)
+    {
+        print(&terminal::paragraph(&drift))?;
+    }
     result.map(|()| object)
 }
 
@@ -205,13 +228,15 @@ async fn redrawing<T>(request: impl Future<Output = T>, redraw: impl Fn()) -> T 
 
 #[cfg(test)]
 mod tests {
+    use fake_apiserver::{ApiServer, Reply, node_table};
+    use serde_json::json;
+
     use super::*;
-    use crate::testing::{PERMISSIONS, connection_to, operation};
+    use crate::testing::{PERMISSIONS, completed_upgrade, connection_to, detected_node, operation};
 
     #[tokio::test]
     async fn summary_names_omitted_control_plane() {
-        let workers =
-            fake_apiserver::node_table(&serde_json::json!([{"metadata": {"name": "worker"}}]));
+        let workers = node_table(&json!([{"metadata": {"name": "worker"}}]));
         for (status, is_named) in [("200 OK", true), ("403 Forbidden", false)] {
             let response = (status.to_owned(), workers.to_string());
             let connection = connection_to(PERMISSIONS, move |_, _| response.clone()).await;
@@ -220,5 +245,14 @@ mod tests {
             let text = summary(&connection, &upgrade).await.concat();
             assert_eq!(text.contains("control plane has no Node"), is_named);
         }
+    }
+
+    #[tokio::test]
+    async fn summary_names_drifted_node() {
+        let nodes = json!({"metadata": {}, "items": [detected_node("a", "passive", None)]});
+        let server = ApiServer::start(move |_| Reply::Json(200, nodes.clone()));
+        let connection = Connection::with_client(server.client(), PERMISSIONS);
+        let text = summary(&connection, &completed_upgrade()).await.concat();
+        assert!(text.contains("a has booted another system"), "{text}");
     }
 }

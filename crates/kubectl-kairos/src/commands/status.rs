@@ -13,12 +13,12 @@ use crate::client::find;
 use crate::client::follow::CONTROLLER_DELAY;
 use crate::client::nodes;
 use crate::client::upgrades;
-use crate::client::watch::{next_step, watch};
+use crate::client::watch::{drift, next_step, watch};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::{self, note, print};
 use crate::output::text::Wrap;
+use crate::render::overview;
 use crate::render::view::{self, Viewport};
-use crate::render::{overview, summary};
 use crate::request::rbac::Permissions;
 use crate::state::controller::Controller;
 use crate::state::inventory::Inventory;
@@ -121,9 +121,8 @@ pub(crate) async fn run(
     };
     let now = Timestamp::now();
     let mut lines = view::render(&object, &inventory, viewport, now);
-    let retry = connection.command(&format!("kubectl kairos retry {}", object.name()));
     let drift = match &object {
-        Object::Operation(operation) => summary::drift(operation, inventory.nodes(), &retry),
+        Object::Operation(operation) => drift(&connection, operation, &inventory),
         Object::Artifact(_) => None,
     };
     if let Some(advice) = drift.or_else(|| next_step(&connection, &object)) {
