@@ -106,6 +106,8 @@ fn sample(agent_bytes: u64) -> Samples {
                 .skip(1)
                 .take_while(|word| word.starts_with(char::is_alphabetic))
                 .collect();
+            // A process that is exiting has lost its arguments, and would count a second time.
+            subcommands.first()?;
             Some(((subcommands.join(" "), pid), Usage::from_process(pid).ok()?))
         })
         .collect()
