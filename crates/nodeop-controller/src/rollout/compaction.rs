@@ -91,8 +91,8 @@ pub(super) fn compact(entries: &mut BTreeMap<String, NodeStatus>, spec: &NodeOpS
     }
 }
 
-/// Returns the part of a finished node's report that decisions read. The code of a skipped node says
-/// whether the node has the image.
+/// Returns the part of a finished node's report that decisions read. The code of a skipped node
+/// says whether the node has the image.
 fn essential_report(entry: &NodeStatus) -> Option<String> {
     let report = entry.report.as_deref()?;
     match (entry.phase, entry.reason) {
