@@ -83,7 +83,7 @@ struct Test {
     fixture: Fixture,
     /// A drop-in for the unit that runs the kubelet.
     drop_in: String,
-    /// The cases with an unexpected outcome. The edits take an hour, so all of them run.
+    /// The cases with an unexpected outcome. The edits take hours, so all of them run.
     failed: Vec<&'static str>,
 }
 
