@@ -21,8 +21,12 @@ const RETRY_TIMEOUT: Duration = Duration::from_mins(15);
 #[tokio::test(flavor = "multi_thread")]
 async fn machine_returns_to_good_image() {
     let mut fixture = Fixture::start("rollback").await.unwrap();
+    // Only this boot of the good image uses the active slot, and so can load its extensions.
+    fixture.machine.run(LOAD_EXTENSION).await.unwrap();
     rollback_restores_application(&mut fixture, INSTALLED).await;
     assert_eq!(fixture.booted().await.unwrap(), "v3.6.0 COS_PASSIVE");
+    let extensions = fixture.machine.run(LOADED_EXTENSIONS).await.unwrap();
+    assert_eq!(extensions, "firmware.sysext.raw\n");
     let is_gone = format!("test ! -e /{PERSISTENT_FILE}");
     fixture.machine.run(&is_gone).await.unwrap();
     restart_and_retry_keep_good_image(&mut fixture).await;
@@ -56,7 +60,6 @@ pub(crate) async fn rollback_restores_application(fixture: &mut Fixture, running
 }
 
 async fn restart_and_retry_keep_good_image(fixture: &mut Fixture) {
-    fixture.machine.run(LOAD_EXTENSION).await.unwrap();
     let upgrade = Upgrade {
         version: NEXT,
         fallback_after: Some(480),
