@@ -17,6 +17,8 @@ const TIMEOUT: Duration = Duration::from_mins(50);
 /// `fallbackAfterSeconds` where the machine has to wait that long. The first boot has to join in
 /// time, which takes almost five minutes without KVM. The number of boots shows if it has not.
 const SHORT: u32 = 420;
+/// The same with Trusted Boot, where a first boot can need more than seven minutes.
+const SHORT_TRUSTED: u32 = 600;
 /// `fallbackAfterSeconds` where it never passes.
 const LONG: u32 = 900;
 const SETTING: &str = "/etc/rancher/k3s/config.yaml.d/90-pods.yaml";
@@ -200,7 +202,7 @@ fn kubelet(distribution: &Distribution) -> (&'static str, &'static str) {
     }
 }
 
-async fn edits_are_kept_or_undone(log: &str, mode: BootMode) {
+async fn edits_are_kept_or_undone(log: &str, mode: BootMode, short: u32) {
     let mut test = Test::start(log, mode).await;
     let fixture = &test.fixture;
     let (_, binary) = kubelet(&fixture.distribution);
@@ -221,7 +223,7 @@ async fn edits_are_kept_or_undone(log: &str, mode: BootMode) {
     let drop_in = json!({"path": test.drop_in, "permissions": "0644", "content": content});
     let mut bad = good.clone();
     bad["write_files"] = json!([setting, drop_in]);
-    test.edit("bad write_files", &bad, SHORT, Outcome::undone())
+    test.edit("bad write_files", &bad, short, Outcome::undone())
         .await;
 
     let mut bad = good.clone();
@@ -232,7 +234,7 @@ async fn edits_are_kept_or_undone(log: &str, mode: BootMode) {
 
     let mut bad = good.clone();
     bad["stages"] = extension_stages("2", &bad_url);
-    test.edit("bad extension", &bad, SHORT, Outcome::undone())
+    test.edit("bad extension", &bad, short, Outcome::undone())
         .await;
 
     // After the bad edits, so that the record of the good edit has to outlast three restores.
@@ -273,12 +275,17 @@ async fn lost_partition_is_undone(log: &str, mode: BootMode) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn edits_with_grub() {
-    edits_are_kept_or_undone("configuration", BootMode::Grub).await;
+    edits_are_kept_or_undone("configuration", BootMode::Grub, SHORT).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn edits_with_trusted_boot() {
-    edits_are_kept_or_undone("trusted-configuration", BootMode::TrustedBoot).await;
+    edits_are_kept_or_undone(
+        "trusted-configuration",
+        BootMode::TrustedBoot,
+        SHORT_TRUSTED,
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
