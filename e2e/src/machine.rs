@@ -4,11 +4,6 @@
 //! With a plain kubelet, the control plane and the controllers are processes of the host. With k3s,
 //! everything runs on the machine, and the operator is installed as docs/one-node.md describes.
 //! With k0s, everything runs there too, and Helm installs the operator.
-//!
-//! A good image can fail to boot through a data race in yip v1.25.1: a step with `only_os` rewrites
-//! the system's data while a step with `if` reads the data, and Kairos' own files have both. The
-//! console then shows immucore's `panic: reflect: slice index out of range`, and the test has to
-//! run again.
 
 mod page;
 mod versions;
