@@ -8,6 +8,7 @@
 mod page;
 mod versions;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, fs};
@@ -92,7 +93,9 @@ impl Fixture {
         block_in_place(|| store_images(nodes.images(), &system))?;
         times.end("make images of newer systems");
         let control_plane = cluster.nodes_control_plane()?;
-        let machine = Machine::start(&control_plane, &directory, NODE, &system, log).await?;
+        let older = block_in_place(|| older_system(&directory, &distribution, mode))?;
+        let installed = older.as_ref().unwrap_or(&system);
+        let machine = Machine::start(&control_plane, &directory, NODE, installed, log).await?;
         times.end("install it on a disk, and first boot until Ready");
         let home = directory.join("computer");
         let (workstation, controllers) = match &distribution {
@@ -383,6 +386,22 @@ impl Upgrade {
             format!("to-{}", self.version)
         }
     }
+}
+
+/// Makes the system of an older Kairos, if the developer has supplied one. With Trusted Boot, the
+/// machine starts with the Kairos of its images, whose directory has the keys.
+fn older_system(
+    directory: &Path,
+    distribution: &Distribution,
+    mode: BootMode,
+) -> anyhow::Result<Option<System>> {
+    if mode == BootMode::TrustedBoot {
+        return Ok(None);
+    }
+    let directory = directory.join("older");
+    assets::installed_kairos_init()?
+        .map(|init| System::make_with(init, &directory, INSTALLED, distribution.clone(), mode))
+        .transpose()
 }
 
 /// Repeats an action until it succeeds, for at most [`START`]. Returns its last result.

@@ -15,6 +15,8 @@ ln -s /usr/lib/cni "$root/opt/cni/bin"
 # kairos-init enables fail2ban, which would bring Python into the image.
 printf '[Service]\nType=oneshot\nExecStart=true\n[Install]\nWantedBy=multi-user.target\n' \
     > "$root/usr/lib/systemd/system/fail2ban.service"
+# kairos-init requires this command, whose package would add services to each boot.
+ln -s /usr/bin/false "$root/usr/sbin/mount.nfs"
 # Few drivers and a quick compression, because the boot takes long without KVM.
 mkdir -p "$root/etc/dracut.conf.d"
 cat > "$root/etc/dracut.conf.d/99-small.conf" << 'EOF'

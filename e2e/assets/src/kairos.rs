@@ -15,6 +15,8 @@ use crate::command::Run as _;
 
 /// Environment variable with an absolute directory or a comma-separated list of images.
 pub const KAIROS_TOOLS_VARIABLE: &str = "KAIROS_E2E_TOOLS";
+/// Like [`KAIROS_TOOLS_VARIABLE`], for the Kairos that a virtual machine with GRUB starts with.
+const INSTALLED_TOOLS_VARIABLE: &str = "KAIROS_E2E_INSTALLED_TOOLS";
 
 /// The multi-call binary of Kairos 4, which dispatches on its file name.
 const MULTI_CALL: &str = "kairos";
@@ -40,6 +42,22 @@ impl KairosTools {
         }
     }
 
+    fn from_variable(variable: &str) -> Option<Self> {
+        let source = std::env::var(variable).ok()?;
+        (!source.is_empty()).then(|| Self::parse(&source))
+    }
+
+    fn binary(&self, name: &str) -> anyhow::Result<Option<PathBuf>> {
+        match self {
+            Self::Directory(directory) => find_file(directory, name)
+                .map(|file| install(&file, name, &cache_directory()?))
+                .transpose(),
+            Self::Images(images) => find_image(images, name)
+                .map(|image| binary_of(image, name))
+                .transpose(),
+        }
+    }
+
     /// Returns `true` if this source has the binary, such as `kairos-agent`.
     pub fn provides(&self, name: &str) -> bool {
         match self {
@@ -51,22 +69,27 @@ impl KairosTools {
 
 /// Returns the source of the Kairos binaries, or `None` if the developer supplied none.
 pub fn kairos_tools() -> Option<KairosTools> {
-    let source = std::env::var(KAIROS_TOOLS_VARIABLE).ok()?;
-    (!source.is_empty()).then(|| KairosTools::parse(&source))
+    KairosTools::from_variable(KAIROS_TOOLS_VARIABLE)
 }
 
 /// Returns the path of a Kairos binary such as `kairos-agent`, copied into the cache (blocking).
 /// Returns `None` if no source is supplied, or if the source lacks this binary.
 pub fn kairos_binary(name: &str) -> anyhow::Result<Option<PathBuf>> {
-    match kairos_tools() {
-        Some(KairosTools::Directory(directory)) => find_file(&directory, name)
-            .map(|file| install(&file, name, &cache_directory()?))
-            .transpose(),
-        Some(KairosTools::Images(images)) => find_image(&images, name)
-            .map(|image| binary_of(image, name))
-            .transpose(),
-        None => Ok(None),
-    }
+    kairos_tools().map_or(Ok(None), |tools| tools.binary(name))
+}
+
+/// Returns the kairos-init of the older Kairos from which a virtual machine is upgraded, if the
+/// developer has supplied one (blocking).
+pub fn installed_kairos_init() -> anyhow::Result<Option<PathBuf>> {
+    let Some(tools) = KairosTools::from_variable(INSTALLED_TOOLS_VARIABLE) else {
+        return Ok(None);
+    };
+    let init = tools.binary("kairos-init")?;
+    ensure!(
+        init.is_some(),
+        "{INSTALLED_TOOLS_VARIABLE} has no kairos-init"
+    );
+    Ok(init)
 }
 
 fn find_image<'a>(images: &'a [String], name: &str) -> Option<&'a String> {

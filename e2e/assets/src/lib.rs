@@ -62,7 +62,10 @@ pub use conda::{CONDA_CLIENT_VARIABLES, conda_binary, ensure_conda_client};
 pub use debian::{debian_binary, faketime, file as debian_file};
 pub use distribution::{Distribution, K0S, K3S, Release};
 pub use host::{is_root, lower_priority, temporary_directory};
-pub use kairos::{KAIROS_TOOLS_VARIABLE, KairosTools, copy_image, kairos_binary, kairos_tools};
+pub use kairos::{
+    KAIROS_TOOLS_VARIABLE, KairosTools, copy_image, installed_kairos_init, kairos_binary,
+    kairos_tools,
+};
 pub use progress::{Progress, Visibility, print, progress, set_progress, with_progress};
 pub use renovate::renovate;
 pub use supported::{Reason, real_nodes_possible, supported};

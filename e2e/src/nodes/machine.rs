@@ -74,6 +74,7 @@ const SYSTEM_PACKAGES: &[&str] = &[
     "iptables",
     "jq",
     "kmod",
+    "less",
     "linux-image-cloud-amd64",
     "lvm2",
     "openssh-server",
@@ -82,6 +83,8 @@ const SYSTEM_PACKAGES: &[&str] = &[
     "rsync",
     "runc",
     "sudo",
+    // Has systemd-dissect, with which immucore checks extensions.
+    "systemd-container",
     "systemd-resolved",
     "systemd-sysv",
     "systemd-timesyncd",
@@ -100,7 +103,8 @@ const GRUB_PACKAGES: &[&str] = &[
     "squashfs-tools",
 ];
 
-/// The files that AuroraBoot copies to an EFI partition, with their Debian packages.
+/// The files that AuroraBoot and kairos-agent copy to an EFI partition, with their Debian packages.
+/// Without them, an upgrade would leave the boot loader alone.
 const SIGNED_LOADERS: [(&str, &str); 2] = [
     ("shim-signed", "usr/lib/shim/shimx64.efi.signed"),
     (
@@ -239,6 +243,17 @@ impl System {
     ) -> anyhow::Result<Self> {
         let init = assets::kairos_binary("kairos-init")?
             .context("failed to make a Kairos system: supply kairos-init with --kairos-tools")?;
+        Self::make_with(init, directory, version, distribution, mode)
+    }
+
+    /// Like [`System::make`], with this binary of kairos-init.
+    pub fn make_with(
+        init: PathBuf,
+        directory: &Path,
+        version: &str,
+        distribution: Distribution,
+        mode: BootMode,
+    ) -> anyhow::Result<Self> {
         assets::apt_install(&PACKAGES)?;
         let for_boot = match mode {
             BootMode::Grub => GRUB_PACKAGES,
@@ -276,6 +291,9 @@ impl System {
             trusted,
         ];
         run_script(&scripts.join("system.sh"), &arguments)?;
+        if mode == BootMode::Grub {
+            add_signed_loaders(&root).context("failed to add the signed boot loader")?;
+        }
         let system = Self {
             distribution,
             root,
@@ -372,18 +390,23 @@ impl System {
             fs::remove_file(units.join(format!("{name}.service")))?;
             fs::remove_file(self.root.join("usr/bin").join(name))?;
         }
-        SIGNED_LOADERS
-            .iter()
-            .try_fold(self.image()?, |image, (package, path)| {
-                let file = assets::debian_file(root_file_system::MACHINE_RELEASE, package, path)?;
-                image.binary(path, &file)
-            })
+        self.image()
     }
 
     /// Returns the container image of the system, to which nodes are upgraded (blocking).
     pub fn image(&self) -> anyhow::Result<Image> {
         images::debian_from_archive(&root_file_system::archive(&self.root)?)
     }
+}
+
+fn add_signed_loaders(root: &Path) -> anyhow::Result<()> {
+    for (package, path) in SIGNED_LOADERS {
+        let file = assets::debian_file(root_file_system::MACHINE_RELEASE, package, path)?;
+        let target = root.join(path);
+        fs::create_dir_all(target.parent().unwrap_or(root))?;
+        fs::copy(file, target)?;
+    }
+    Ok(())
 }
 
 /// Adds the keys to /etc/kairos-release that the published Kairos images with Kubernetes have.
@@ -744,11 +767,18 @@ fn cloud_config(
             })
         })
         .collect();
+    // Replaces only the name that Kairos generates. Since v4.4.0, Kairos does so in the first boot
+    // alone, and a step that ran in each boot would hide a name that a bad change has left behind.
+    let host_name = json!({
+        "if": "grep -q ^kairos- /etc/hostname",
+        "hostname": name,
+        "commands": [format!("echo {name} > /usr/local/etc/hostname")],
+    });
     Ok(json!({
         "users": [{
             "name": "kairos", "groups": ["admin"], "ssh_authorized_keys": [public_key.trim()],
         }],
-        "stages": {"initramfs": [{"hostname": name, "files": entries}]},
+        "stages": {"initramfs": [host_name, {"files": entries}]},
     }))
 }
 
