@@ -49,7 +49,8 @@ pub(crate) enum Note {
     Incomplete,
     /// The end of the kubelet's log at the time of the fallback, or that of the stages.
     Journal,
-    /// The number of boots in which the timer has run.
+    /// The number of boots in which the timer has run. For a NodeOp, a boot that reaches systemd
+    /// starts the count again.
     TimedBoots,
     /// Exists if the timer has reset the machine.
     Hung,

@@ -10,8 +10,8 @@
 //!
 //! A NodeOp's watchdog lives on the persistent partition, which a change may keep from being
 //! mounted. Its hook then runs the *rescue* script, which restores just enough of `/oem` for the
-//! next boot to have that partition again. So it does in the third boot after a hang, which may
-//! have come before the watchdog's stage.
+//! next boot to have that partition again. So it does in the third boot in a row that has not
+//! reached systemd, because a hang or a failed mount ends a boot before the watchdog's stage.
 
 use anyhow::Context as _;
 use api_types::agent::CONFIGURATION_DIRECTORY;
@@ -345,13 +345,12 @@ stages:
 fn rescue_script() -> String {
     let notes = spare_directory(CONFIGURATION_DIRECTORY);
     let (copy, rescued) = (Note::RescueCopy, Note::Rescued);
-    let (count, hung) = (Note::TimedBoots, Note::Hung);
+    let count = Note::TimedBoots;
     let filter = rescue_filter().collect::<Vec<_>>().join(" ");
     format!(
         "binary={PERSISTENT_BINARY} files={RUNTIME_DIRECTORY}/files/\n\
          copy={notes}/{copy} rescued={notes}/{rescued}\n\
-         count={notes}/{count} hung={notes}/{hung}\n\
-         filter='{filter}'\n\
+         count={notes}/{count} filter='{filter}'\n\
          {RESCUE}"
     )
 }

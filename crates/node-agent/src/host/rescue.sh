@@ -2,7 +2,7 @@
 # Puts back the files of /oem with which a boot does not get as far as the watchdog.
 [ -e "$copy" ] || exit 0
 case $1 in
-rootfs) [ -e "$hung" ] && read -r boots < "$count" && [ "$boots" -ge 3 ] || exit 0 ;;
+rootfs) [ -e "$count" ] && read -r boots < "$count" && [ "$boots" -ge 3 ] || exit 0 ;;
 *) [ ! -e "$binary" ] || exit 0 ;;
 esac
 [ -e /run/cos/active_mode ] || [ -e /run/cos/passive_mode ] || exit 0

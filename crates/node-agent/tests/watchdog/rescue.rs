@@ -91,7 +91,7 @@ fn change_that_loses_partition_is_undone() {
     assert_has_ended(&machine);
     let message = machine.step("confirm", OWNER).unwrap_err();
     assert!(message.starts_with("FellBack; "), "{message}");
-    assert!(message.contains("its persistent partition"), "{message}");
+    assert!(message.contains("has failed to mount"), "{message}");
 }
 
 #[test]
@@ -119,6 +119,64 @@ fn change_that_hangs_early_is_undone_in_third_boot() {
     assert_eq!(machine.read(SETTING), "good");
     let message = machine.step("confirm", OWNER).unwrap_err();
     assert!(message.contains("has hung early"), "{message}");
+}
+
+/// Since v4.4.0, a failed mount ends immucore before the stage `initramfs`. With GRUB, the machine
+/// then reboots at once, long before the timer would note a hang.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn change_that_fails_mount_is_undone_in_third_boot() {
+    let machine = changed();
+    for boot in 1..=3 {
+        assert_eq!(start_timed_boot(&machine), boot);
+        assert_eq!(machine.path(ADDED).exists(), boot < 3);
+    }
+    machine.boot();
+    assert_eq!(machine.read(SETTING), "good");
+    assert_has_ended(&machine);
+    let message = machine.step("confirm", OWNER).unwrap_err();
+    assert!(message.contains("has failed to mount"), "{message}");
+}
+
+/// A step in the stage `initramfs` resets the machine, after the watchdog has counted the boot.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn crash_after_mounts_is_not_called_failed_mount() {
+    let machine = changed();
+    for _ in 1..=2 {
+        start_timed_boot(&machine);
+        let unit = machine.path("run/systemd/system/rollback-watchdog.service");
+        machine.start_with("active", || fs::remove_file(unit).unwrap());
+    }
+    start_timed_boot(&machine);
+    machine.boot();
+    let message = machine.step("confirm", OWNER).unwrap_err();
+    assert!(message.contains("has restarted twice"), "{message}");
+}
+
+/// The power fails in the first boot, and again before the watchdog has seen the confirmation.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn confirmed_change_is_not_rescued() {
+    let machine = crate::configuration::changed("0 claimed");
+    machine.write("oem/grub_oem_env", "extra_cmdline=quiet\n");
+    machine.write("event", "kill -9 0\n");
+    for _ in 1..=2 {
+        start_timed_boot(&machine);
+        machine.start("active");
+    }
+    assert_eq!(machine.step("confirm", OWNER), Ok(()));
+    start_timed_boot(&machine);
+    assert!(machine.path("oem/grub_oem_env").exists());
+}
+
+/// Runs the stage `rootfs` with the count that the timer leaves, and returns that count.
+fn start_timed_boot(machine: &Machine) -> u32 {
+    let note = "oem/.rollback-watchdog/configuration/timed-boots";
+    let count = machine.read(note).trim().parse().unwrap_or(0) + 1;
+    machine.write(note, &format!("{count}\n"));
+    assert!(!rescues(machine, "rootfs", "active", false));
+    count
 }
 
 /// Kairos runs each YAML file below `/oem`, which has 64 MB.

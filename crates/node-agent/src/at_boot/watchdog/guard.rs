@@ -107,7 +107,11 @@ impl<'a> Guard<'a> {
             Change::Configuration { .. } if self.is_boot_of_command() => {
                 Subject::ConfigurationBeforeReboot
             }
-            Change::Configuration { .. } => self.start_trial(),
+            Change::Configuration { .. } => {
+                // Otherwise a power cut just after the confirmation could start the rescue script.
+                self.remove_note(Note::TimedBoots);
+                self.start_trial()
+            }
             Change::Image { loader, .. } => Subject::Image {
                 loader,
                 // The status would take a boot of the previous image for one of the new image.
@@ -176,16 +180,17 @@ impl<'a> Guard<'a> {
     /// Counts this boot, and returns why the node gives a configuration up, if it does.
     fn problem_at_boot(&self) -> Option<Problem> {
         let hang = self.notes.find(Note::Hung).map(|_| Problem::Hung);
-        if self.notes.find(Note::Rescued).is_some() {
-            return Some(hang.unwrap_or(Problem::Unmounted));
-        }
         // Arming has recorded the boot of the command.
         if self.notes.read(Note::Boots).trim().is_empty() {
             self.report_unreadable(Note::Boots);
             return Some(Problem::Uncounted);
         }
         let boots = self.count_boot() - usize::from(self.has_booted_again());
-        restores_at_boot(boots).then_some(hang.unwrap_or(Problem::Restarted))
+        if restores_at_boot(boots) {
+            return Some(hang.unwrap_or(Problem::Restarted));
+        }
+        let is_rescued = self.notes.find(Note::Rescued).is_some();
+        is_rescued.then_some(hang.unwrap_or(Problem::Unmounted))
     }
 
     /// The Node comes first, because another upgrade may start while it is being read.
@@ -390,7 +395,6 @@ impl<'a> Guard<'a> {
     fn boot_again(&self) -> anyhow::Result<()> {
         let is_written = self.write_note(Note::FirstBoot, &self.boot_id);
         ensure!(is_written, "failed to record the first boot");
-        self.remove_note(Note::TimedBoots);
         self.print("this node boots again, to try what the late stages of this boot have written");
         self.reboot();
         Ok(())

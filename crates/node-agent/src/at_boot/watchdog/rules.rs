@@ -134,8 +134,8 @@ pub enum Problem {
     /// Like [`Self::Restarted`], and the timer has caused a restart.
     #[strum(to_string = "has hung early in its boot")]
     Hung,
-    /// The hook has found no watchdog in an earlier boot.
-    #[strum(to_string = "has not mounted its persistent partition")]
+    /// Earlier boots have not got as far as the watchdog, without a hang.
+    #[strum(to_string = "has failed to mount a partition or a persistent path")]
     Unmounted,
     /// The note with the boots of a configuration cannot be read.
     #[strum(to_string = "has lost the count of its boots")]
