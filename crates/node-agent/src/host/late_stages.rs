@@ -28,6 +28,17 @@ pub(crate) fn end(commands: &Commands, stage: &str) -> Option<u64> {
     (number("Job=") == 0).then(|| number("ExecMainExitTimestampMonotonic=") / 1_000_000)
 }
 
+/// Returns `true` if the process of a stage was killed in this boot, so that its remaining steps
+/// have not run. Since Kairos v4.3.0, systemd does that to the stage `fs` after 90 seconds.
+pub(crate) fn was_killed(commands: &Commands, stage: &str) -> bool {
+    let output = commands.probe("systemctl", &[&"show", &"--property=Result", &unit(stage)]);
+    output
+        .stdout
+        .lines()
+        .filter_map(|line| line.strip_prefix("Result="))
+        .any(|result| matches!(result, "timeout" | "oom-kill" | "signal" | "core-dump"))
+}
+
 /// Returns `true` if a stage is running, and the node has been up for less than these seconds. This
 /// is for unprivileged containers, which cannot ask systemd.
 pub(crate) fn runs_within(host: &HostRoot, seconds: u32) -> bool {

@@ -108,6 +108,15 @@ fn stage_script(machine: &Machine, stage: &str) -> String {
     format!("PATH=/usr/bin:/bin; cd \"$HOST_DIR\" || exit; hang() {{ exit 1; }}\n{script}")
 }
 
+/// Runs a stage, and returns its log.
+fn run_stage(machine: &Machine, stage: &str) -> String {
+    let output = Command::new("sh")
+        .args(["-c", &stage_script(machine, stage)])
+        .env("HOST_DIR", machine.path(""))
+        .output();
+    String::from_utf8(output.unwrap().stdout).unwrap()
+}
+
 fn set_unit(machine: &Machine, stage: &str, properties: &str) {
     machine.write(&format!("units/cos-setup-{stage}.service"), properties);
 }
@@ -116,14 +125,7 @@ fn set_unit(machine: &Machine, stage: &str, properties: &str) {
 fn boot_with(machine: &Machine, api: &str, after_early_stage: impl FnOnce()) -> String {
     machine.write("rebooted", "");
     machine.start_with("active", || {
-        let early = Command::new("sh")
-            .args(["-c", &stage_script(machine, "initramfs")])
-            .env("HOST_DIR", machine.path(""))
-            .output();
-        machine.write(
-            EARLY_LOG,
-            &String::from_utf8(early.unwrap().stdout).unwrap(),
-        );
+        machine.write(EARLY_LOG, &run_stage(machine, "initramfs"));
         after_early_stage();
         let read = "etc var/lib/rancher var/lib/kairos/extensions/active oem/grubenv";
         let broken = Command::new("grep")
@@ -556,6 +558,57 @@ fn only_old_hang_of_other_file_is_excused() {
         } else {
             assert_is_undone(&machine, 1, "has not finished the stages of its boot");
         }
+    }
+}
+
+/// Since v4.3.0, systemd kills the stage `fs` after 90 seconds, and the boot continues. yip logs no
+/// error for that.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn step_of_killed_stage_is_undone() {
+    let config = |step: &str| with_header(&format!("stages: {{fs: [{{{step}}}]}}"));
+    let [hangs, ends] = ["hang", "'true'"].map(|command| config(&format!("commands: [{command}]")));
+    let skipped = config("if: 'false', commands: [hang]");
+    let then_hangs = with_header("stages: {fs: [{name: a}, {name: b, commands: [hang]}]}");
+    let other_stage = with_header("runcmd: ['true']");
+    let unnamed = "An unnamed step in the stage fs of /oem/91_new.yaml has not finished";
+    for (result, other, new, cause) in [
+        ("timeout", &ends, &hangs, Some(unnamed)),
+        ("oom-kill", &ends, &hangs, Some(unnamed)),
+        ("timeout", &ends, &then_hangs, Some("The step \"b\"")),
+        // The step of the change never starts.
+        ("timeout", &hangs, &ends, Some(unnamed)),
+        ("timeout", &hangs, &skipped, None),
+        ("timeout", &hangs, &other_stage, None),
+        ("success", &ends, &ends, None),
+    ] {
+        let machine = kairos();
+        machine.write(OTHER, other);
+        change(&machine, new);
+        let (_, outcome) = roll_out_with(&machine, || {
+            let log = run_stage(&machine, "fs");
+            machine.write("journal/cos-setup-fs.service", &log);
+            set_unit(&machine, "fs", &format!("Result={result}\n"));
+        });
+        match cause {
+            Some(cause) => assert!(outcome.unwrap_err().contains(cause), "{new}"),
+            None => assert_eq!(outcome, Ok(()), "{new}"),
+        }
+    }
+}
+
+/// The step of another file hangs after that of the change, or the journal has lost the log.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn killed_stage_alone_is_no_evidence() {
+    let started = |file| format!("INF Processing stage step '/{file}.0'. ( commands: 1 )\n");
+    let [ours, theirs] = [FILE, "oem/99_later.yaml"].map(started);
+    for log in [&format!("INF Running stage: fs\n{ours}{theirs}"), ""] {
+        let machine = kairos();
+        change(&machine, &with_header("stages: {fs: [{commands: [date]}]}"));
+        machine.write("journal/cos-setup-fs.service", log);
+        set_unit(&machine, "fs", "Result=timeout\n");
+        assert_eq!(roll_out(&machine), (2, Ok(())), "{log}");
     }
 }
 

@@ -92,6 +92,17 @@ impl<'a> Log<'a> {
         self.started.last().is_some_and(|last| last.is(step))
     }
 
+    /// Returns `true` if this log of a killed process ends within the step, or before the step
+    /// although it has no condition. `parallel` are its [`parallel_steps`].
+    pub(super) fn ends_before_end_of(&self, step: &Step, parallel: &[&Step]) -> bool {
+        match self.started.iter().rposition(|started| started.is(step)) {
+            Some(index) => self.started[index + 1..]
+                .iter()
+                .all(|later| parallel.iter().any(|other| later.is(other))),
+            None => !step.is_conditional && !self.started.is_empty(),
+        }
+    }
+
     /// Returns `true` if this step of the file at `path` is known to have logged an error.
     /// `parallel` are its [`parallel_steps`].
     pub(super) fn has_failed(&self, path: &str, step: &Step, parallel: &[&Step]) -> bool {

@@ -21,6 +21,8 @@ use crate::host::notes::{Note, Notes};
 const EARLY_LOG: &str = "run/immucore/immucore.log";
 /// Maximum size of that log, which has about 30 KB.
 const MAX_LOG_BYTES: u64 = 16 << 20;
+/// The other stages of a boot, each of which has a systemd unit.
+const UNIT_STAGES: [&str; 3] = ["fs", "boot", "network"];
 
 /// The node, as far as its cloud configs are concerned.
 pub(super) struct Judge<'a> {
@@ -89,14 +91,28 @@ impl Judge<'_> {
         let changed = self.changed();
         let paths: Vec<&str> = changed.iter().map(|config| &*config.path).collect();
         let configs = declared::all_steps(self.host).unwrap_or_default();
+        let [_, stage_logs @ ..] = &logs;
+        let killed: Vec<(&str, &Log<'_>)> = UNIT_STAGES
+            .into_iter()
+            .zip(stage_logs)
+            .filter(|(stage, _)| late_stages::was_killed(self.commands, stage))
+            .collect();
         changed.iter().find_map(|config| {
             let (path, steps) = (&config.path, config.steps());
-            let failed = steps.iter().find(|step| {
+            for step in &steps {
                 let parallel = evidence::parallel_steps(&configs, &paths, path, step);
-                logs.iter().any(|log| log.has_failed(path, step, &parallel))
-            });
-            if let Some(step) = failed {
-                return Some(format!("{} has failed.", evidence::describe(path, step)));
+                let is_cut_off = |(stage, log): &(&str, &Log<'_>)| {
+                    step.stage.split('.').next() == Some(stage)
+                        && log.ends_before_end_of(step, &parallel)
+                };
+                let outcome = if logs.iter().any(|log| log.has_failed(path, step, &parallel)) {
+                    "has failed"
+                } else if killed.iter().any(is_cut_off) {
+                    "has not finished, because its stage has timed out or was killed"
+                } else {
+                    continue;
+                };
+                return Some(format!("{} {outcome}.", evidence::describe(path, step)));
             }
             let files = evidence::expected_files(&steps, have_stages_ended);
             let step = evidence::describe(path, files.iter().find(|file| self.differs(file))?.step);
@@ -121,9 +137,9 @@ impl Judge<'_> {
     /// Returns the log of each process that has run stages in this boot.
     pub(super) fn logs(&self) -> [String; 4] {
         let early = read_start(&self.host.join(EARLY_LOG), MAX_LOG_BYTES).unwrap_or_default();
-        let [boot, network] = LATE_STAGES.map(|stage| self.journal(stage));
+        let [fs, boot, network] = UNIT_STAGES.map(|stage| self.journal(stage));
         let early = String::from_utf8_lossy(&early).into_owned();
-        [early, self.journal("fs"), boot, network]
+        [early, fs, boot, network]
     }
 
     /// kairos-agent also sends each line to the journal's socket, and the two copies may overtake
