@@ -1,4 +1,4 @@
-//! Gives the passive slot the extensions of the running system.
+//! Gives the passive slot the extensions of the running system, and keeps all slots' links working.
 //!
 //! Kairos enables extensions and kernel arguments for a slot, not for an image. Suppose that the
 //! firmware of a network card is an extension, enabled with `--active` as in Kairos' guides. An
@@ -10,9 +10,9 @@
 //! Sources: `pkg/state/steps_shared.go` of immucore, and the `grub.cfg` of kairos-init.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use anyhow::Context as _;
 use kairos_host::boot::{Boot, BootState};
@@ -24,6 +24,38 @@ use crate::host::files::{remove_file, unless_missing};
 /// The directories of system and configuration extensions. `/run/KIND` has links to the loaded
 /// ones. `/var/lib/kairos/KIND` has the files, and a directory of links for each slot.
 const KINDS: [&str; 2] = ["extensions", "confexts"];
+/// The target of each link that we add starts with this detour, which tells it from a user's link.
+const OWN_PREFIX: &str = "../passive/..";
+
+/// Before an upgrade: replaces the absolute links that kairos-agent writes up to v4.7.2. From v4.4.0
+/// on, immucore checks an extension from outside the node's root, and skips it if the link leads
+/// nowhere from there. All versions load a relative link.
+pub(crate) fn make_links_relative(host: &HostRoot) -> anyhow::Result<()> {
+    for kind in KINDS {
+        let files = format!("/var/lib/kairos/{kind}");
+        for slot in ["active", "common", "passive", "recovery"] {
+            let directory = format!("{files}/{slot}");
+            for (file, target) in links(host, &directory) {
+                let relative = match (target.strip_prefix(&files), target.strip_prefix("/")) {
+                    (Ok(rest), _) => Path::new("..").join(rest),
+                    (_, Ok(rest)) => Path::new("../../../../..").join(rest),
+                    _ => continue,
+                };
+                replace_link(&host.join(&directory).join(&file), &relative)
+                    .with_context(|| format!("failed to rewrite the link {directory}/{file}"))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Creates or replaces a link so that a power failure never leaves it missing.
+fn replace_link(link: &Path, target: &Path) -> io::Result<()> {
+    let unfinished = link.with_added_extension("new");
+    unless_missing(fs::remove_file(&unfinished))?;
+    symlink(target, &unfinished)?;
+    fs::rename(unfinished, link)
+}
 
 /// Before an upgrade: enables the loaded extensions for the passive slot, in place of their other
 /// versions and of what was enabled for the image that the slot holds now.
@@ -39,8 +71,7 @@ pub(crate) fn replace_extensions(host: &HostRoot, boot: &Boot) -> anyhow::Result
         let names: BTreeSet<&str> = loaded.iter().map(|file| without_version(file)).collect();
         let passive = format!("var/lib/kairos/{kind}/passive");
         for (file, target) in links(host, &passive) {
-            // The links of kairos-agent are absolute.
-            let is_ours = target.starts_with("..");
+            let is_ours = target.starts_with(OWN_PREFIX);
             if !loaded.contains(&file) && (is_ours || names.contains(without_version(&file))) {
                 remove_file(&host.join(&passive).join(file))?;
             }
@@ -107,8 +138,7 @@ fn enable(host: &HostRoot, kind: &str, file: &str) -> anyhow::Result<()> {
     match target {
         Some(target) if !host.exists(&link) => {
             fs::create_dir_all(host.join(&directory).join("passive"))
-                .and_then(|()| unless_missing(fs::remove_file(host.join(&link))))
-                .and_then(|()| symlink(format!("../{target}"), host.join(&link)))
+                .and_then(|()| replace_link(&host.join(&link), &Path::new(OWN_PREFIX).join(target)))
                 .with_context(|| format!("failed to enable the extension /{link}"))
         }
         Some(_) | None => Ok(()),

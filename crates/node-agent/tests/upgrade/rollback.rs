@@ -59,16 +59,13 @@ impl Node {
         read(&self.path(path))
     }
 
-    /// Enables an extension as kairos-agent does. `path` is `KIND/SLOT/FILE`.
+    /// Enables an extension as kairos-agent v4.9.3 does. `path` is `KIND/SLOT/FILE`.
     fn enable(&self, path: &str) {
         let (kind, rest) = path.split_once('/').unwrap();
         let (_, file) = rest.split_once('/').unwrap();
-        let installed = format!("var/lib/kairos/{kind}/{file}");
-        self.write(&installed, "");
-        self.0.link(
-            &format!("host/var/lib/kairos/{path}"),
-            &format!("/{installed}"),
-        );
+        self.write(&format!("var/lib/kairos/{kind}/{file}"), "");
+        let link = format!("host/var/lib/kairos/{path}");
+        self.0.link(&link, &format!("../{file}"));
     }
 
     /// Runs a step. Returns its message as an error if it fails.
@@ -156,6 +153,33 @@ mod extensions {
         let expected = ["debug.raw", "k3s-v1.32.1+k3s1.raw"];
         assert_eq!(node.passive("extensions"), expected);
         assert_eq!(node.passive("confexts"), ["wifi.raw"]);
+    }
+
+    /// Agents up to v4.7.2 write absolute links. immucore v4.9.3 checks each extension from outside
+    /// the node's root, as this test does, and skips one whose link leads nowhere.
+    #[test]
+    fn absolute_links_work_from_initramfs() {
+        let links = [
+            ("extensions/active/a.raw", "var/lib/kairos/extensions/a.raw"),
+            ("extensions/common/b.raw", "var/lib/kairos/extensions/b.raw"),
+            ("extensions/passive/c.raw", "usr/local/images/c-1.2.raw"),
+            ("confexts/recovery/d.raw", "var/lib/kairos/confexts/d.raw"),
+        ];
+        for command_line in [ACTIVE, PASSIVE] {
+            let node = Node::upgraded();
+            node.write("proc/cmdline", command_line);
+            for (link, file) in links {
+                node.write(file, file);
+                let link = format!("host/var/lib/kairos/{link}");
+                node.0.link(&link, &format!("/{file}"));
+            }
+            // The second upgrade must not take the rewritten links for its own.
+            node.upgrade();
+            node.upgrade();
+            for (link, file) in links {
+                assert_eq!(node.read(&format!("var/lib/kairos/{link}")), file);
+            }
+        }
     }
 
     /// The administrator has prepared the active slot for the new image, and may have broken it.

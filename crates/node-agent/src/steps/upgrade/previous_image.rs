@@ -15,6 +15,7 @@ pub(super) fn prepare(
     running: Option<&ImageId>,
     new: Source<'_>,
 ) -> anyhow::Result<Option<String>> {
+    passive_boot::make_links_relative(&target.node_root)?;
     passive_boot::replace_extensions(&target.node_root, &target.boot)?;
     // An earlier upgrade may have been interrupted after its write.
     commit(target);
