@@ -44,6 +44,8 @@ const EXCLUDED: [&str; 5] = [
 ];
 /// Their subdirectories have the links that enable extensions. The large images are left out.
 const EXTENSIONS: [&str; 2] = ["var/lib/kairos/extensions", "var/lib/kairos/confexts"];
+/// Where Kairos keeps `/etc/hostname`, `/etc/hosts` and `/etc/machine-id` between boots.
+const PERSISTENT_ETC: &str = "usr/local/etc";
 
 /// The state of a NodeOp's change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumIter)]
@@ -202,6 +204,7 @@ fn directories(root: &Path) -> Vec<String> {
     [
         OEM,
         hooks::SECOND_DIRECTORY,
+        PERSISTENT_ETC,
         ORIGINALS.trim_start_matches('/'),
     ]
     .into_iter()

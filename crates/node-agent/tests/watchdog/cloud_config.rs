@@ -127,7 +127,7 @@ fn boot_with(machine: &Machine, api: &str, after_early_stage: impl FnOnce()) -> 
     machine.start_with("active", || {
         machine.write(EARLY_LOG, &run_stage(machine, "initramfs"));
         after_early_stage();
-        let read = "etc var/lib/rancher var/lib/kairos/extensions/active oem/grubenv";
+        let read = "etc usr/local/etc var/lib/rancher var/lib/kairos/extensions/active oem/grubenv";
         let broken = Command::new("grep")
             .args(["-Rqs", "broken"])
             .args(read.split(' '))
@@ -610,6 +610,20 @@ fn killed_stage_alone_is_no_evidence() {
         set_unit(&machine, "fs", "Result=timeout\n");
         assert_eq!(roll_out(&machine), (2, Ok(())), "{log}");
     }
+}
+
+/// Since v4.4.0, each boot takes the name from this file, to which Kairos copies a new one.
+#[test]
+#[ignore = "needs rsync, so `cargo xtask test model` runs it"]
+fn persistent_host_name_is_restored() {
+    let name = "usr/local/etc/hostname";
+    let machine = kairos();
+    machine.write(name, "node-1\n");
+    let config = format!("runcmd: [echo broken > {name}]");
+    change(&machine, &with_header(&config));
+    assert_is_undone(&machine, 2, "has not joined its cluster");
+    assert_eq!(machine.read(name), "node-1\n");
+    assert!(is_joined(&machine));
 }
 
 #[test]
