@@ -182,6 +182,7 @@ fn redirecting_cloud_config_is_rejected() {
     let early = "usr/local/cloud-config/deep/a.yml";
     let with_dashes = format!("{recovery}---\n");
     let with_comments = format!("{recovery}{}a: 'b'# c\n", "# comment\n".repeat(40));
+    let invalid = "#cloud-config\nusers: [\n";
     let with_byte_order_mark = format!("\u{feff}{recovery}");
     for (files, culprit) in [
         (
@@ -192,6 +193,11 @@ fn redirecting_cloud_config_is_rejected() {
         (&[(early, recovery), ("oem/b.yaml", undone)], None),
         (&[(early, &*with_dashes)], Some(early)),
         (&[(early, &*with_comments)], Some(early)),
+        (&[(early, recovery), ("oem/b.yaml", invalid)], Some(early)),
+        (
+            &[(early, invalid), ("oem/b.yaml", entry)],
+            Some("oem/b.yaml"),
+        ),
         // kairos-agent ignores these files.
         (&[("oem/a.yaml", &*with_byte_order_mark)], None),
         (&[("oem/a.yaml", "upgrade: {recovery: true}\n")], None),
@@ -217,22 +223,25 @@ fn redirecting_cloud_config_is_rejected() {
     }
 }
 
-/// kairos-agent skips only the map in which a key is repeated.
+/// kairos-agent skips only the map in which a key is repeated, and reads the first of two
+/// documents. `kairos-agent config get` cannot tell, because it reads the files of the Pod.
 #[test]
-fn agent_judges_unreadable_cloud_config() {
-    for (answer, expected) in [
-        ("echo recovery: true", "write the recovery system"),
-        ("echo entry: recovery", "write the recovery system"),
-        ("exit 1", "does not tell which system"),
-        ("echo reboot: true", ""),
+fn invalid_cloud_config_counts_only_if_it_may_redirect() {
+    for (content, is_rejected) in [
+        ("k3s: {a: 1, a: 2}\nupgrade: {recovery: true}", true),
+        ("k3s: {a: 1, a: 2}\nupgrade:\n  entry: 'recovery'", true),
+        ("{\"upgrade\": {\"recovery\": true}}\n---\na: b", true),
+        ("upgrade: {recovery: [unknown]}", true),
+        ("k3s: {a: 1, a: 2}\nupgrade: {reboot: true}", false),
+        ("upgrade: {recovery-system: {size: 1}}\nusers: [", false),
+        ("stages: {after-upgrade: [if: /run/cos/recovery_mode", false),
     ] {
         let node = TestNode::new();
-        let text = "#cloud-config\nk3s: {a: 1, a: 2}\nupgrade: {recovery: [unknown]}\n";
-        node.write("host/oem/a.yaml", text);
-        node.write("fake/settings", answer);
+        node.write("host/oem/a.yaml", &format!("#cloud-config\n{content}\n"));
         let outcome = node.run(&["preflight", "active"]);
-        assert_eq!(outcome.status == 0, expected.is_empty(), "{outcome:?}");
-        assert!(outcome.termination.contains(expected), "{outcome:?}");
+        let start = "Redirected; /oem/a.yaml of the node is not a valid cloud config";
+        assert_eq!(outcome.status != 0, is_rejected, "{content}: {outcome:?}");
+        assert_eq!(outcome.termination.starts_with(start), is_rejected);
     }
 }
 

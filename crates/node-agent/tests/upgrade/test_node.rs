@@ -18,7 +18,6 @@ use node_agent::steps::container::{Container, FileSystemSize, Kernel, Linux};
 const AGENT: &str = r#"#!/bin/sh
 case $* in
 *--help* | help*) cat "$FAKE/help"; exit ;;
-"config get upgrade") [ ! -e "$FAKE/settings" ] || exec sh "$FAKE/settings"; exit 0 ;;
 *dir:/dev/null/none*) cat "$FAKE/rejection"; exit 1 ;;
 esac
 for argument in "$@"; do printf '%s:%s,' "${#argument}" "$argument"; done >> "$FAKE/agent"

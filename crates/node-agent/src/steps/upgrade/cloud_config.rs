@@ -5,15 +5,12 @@ use std::fs;
 use std::path::Path;
 
 use api_types::agent::UpgradeCode;
-use api_types::text;
 use kairos_host::boot_loader::grub;
 use kairos_host::cloud_config::{MAX_BYTES, has_agent_header, parse};
 use serde::Deserialize;
-use serde_json::Value;
 use walkdir::WalkDir;
 
 use super::checks::{CheckResult, fatal};
-use super::kairos_agent;
 use super::target::Target;
 
 /// The directories that kairos-agent reads on an installed node. A later file overrides an earlier
@@ -65,7 +62,15 @@ pub(super) fn writes_active(target: &Target<'_>) -> CheckResult {
     let mut with_entry = None;
     for file in files {
         let Some(settings) = read(file.path()) else {
-            return ask_agent(target, &name(file.path()));
+            return fatal(
+                UpgradeCode::Redirected,
+                format!(
+                    "{} of the node is not a valid cloud config, and may make kairos-agent write \
+                     the recovery system.",
+                    name(file.path())
+                ),
+                "Correct or remove that file, and retry.",
+            );
         };
         if settings.recovery.is_some() {
             merged.recovery = settings.recovery;
@@ -77,62 +82,46 @@ pub(super) fn writes_active(target: &Target<'_>) -> CheckResult {
         }
     }
     match with_entry.or(with_flag) {
-        Some(file) if merged.selects_recovery() => redirected(&file),
+        Some(file) if merged.selects_recovery() => fatal(
+            UpgradeCode::Redirected,
+            format!(
+                "{file} of the node makes kairos-agent write the recovery system instead of the \
+                 active one."
+            ),
+            "Remove upgrade.recovery and upgrade.entry from that file, and retry.",
+        ),
         _ => Ok(()),
     }
 }
 
-/// Lets kairos-agent read the cloud configs, because it uses a part of some files with a mistake.
-fn ask_agent(target: &Target<'_>, unreadable: &str) -> CheckResult {
-    let printed = kairos_agent::upgrade_settings(target.commands);
-    match printed.and_then(|text| settings(&parse(&text).ok()?)) {
-        Some(settings) if settings.selects_recovery() => {
-            redirected(&format!("{unreadable} or another cloud config"))
-        }
-        Some(_) => Ok(()),
-        None => fatal(
-            UpgradeCode::Redirected,
-            format!(
-                "{unreadable} of the node is not a valid cloud config, and kairos-agent does not \
-                 tell which system it would write."
-            ),
-            "Correct or remove that file, and retry.",
-        ),
-    }
-}
-
-fn redirected(file: &str) -> CheckResult {
-    fatal(
-        UpgradeCode::Redirected,
-        format!(
-            "{file} of the node makes kairos-agent write the recovery system instead of the active \
-             one."
-        ),
-        "Remove upgrade.recovery and upgrade.entry from that file, and retry.",
-    )
-}
-
 /// Returns the settings that kairos-agent takes from a file, or `None` if they are unknown.
 fn read(path: &Path) -> Option<Settings> {
+    let Some(text) = read_text(path) else {
+        return Some(Settings::default());
+    };
+    let parsed = parse(&text)
+        .ok()
+        .and_then(|config| Option::<Settings>::deserialize(&config["upgrade"]).ok());
+    if let Some(settings) = parsed {
+        return Some(settings.unwrap_or_default());
+    }
+    // kairos-agent uses a part of some invalid files, and no command of it shows which: in a Pod,
+    // `config get` reads the Pod's own files. Both settings need these two words.
+    let is_separator = |character: char| !character.is_alphanumeric() && !"-_".contains(character);
+    let has_word = |wanted| text.split(is_separator).any(|word| word == wanted);
+    (!has_word("upgrade") || !has_word("recovery")).then(Settings::default)
+}
+
+/// Returns `None` for a file that kairos-agent skips before it parses the text.
+fn read_text(path: &Path) -> Option<String> {
     let is_yaml = path
         .extension()
         .is_some_and(|extension| extension == "yaml" || extension == "yml");
-    if !is_yaml {
-        return Some(Settings::default());
-    }
     let file = path.metadata().ok()?;
-    if !file.is_file() || file.len() > MAX_BYTES as u64 {
-        return Some(Settings::default());
+    if !is_yaml || !file.is_file() || file.len() > MAX_BYTES as u64 {
+        return None;
     }
-    let bytes = fs::read(path).ok()?;
     // kairos-agent looks for the header in the bytes, so a byte order mark hides it.
-    if !has_agent_header(&String::from_utf8_lossy(&bytes)) {
-        return Some(Settings::default());
-    }
-    settings(&parse(&text::decode(&bytes).ok()?).ok()?["upgrade"])
-}
-
-fn settings(section: &Value) -> Option<Settings> {
-    let settings = Option::<Settings>::deserialize(section).ok()?;
-    Some(settings.unwrap_or_default())
+    let text = String::from_utf8_lossy(&fs::read(path).ok()?).into_owned();
+    has_agent_header(&text).then_some(text)
 }

@@ -45,12 +45,6 @@ pub(super) fn lacks_admin_user(commands: &Commands) -> bool {
     attempt.mentions("install.nousers")
 }
 
-/// Returns the section `upgrade` of the node's merged cloud configs, as YAML.
-pub(super) fn upgrade_settings(commands: &Commands) -> Option<String> {
-    let args: [&dyn AsRef<OsStr>; 3] = [&"config", &"get", &"upgrade"];
-    commands.output(BINARY, &args).ok()
-}
-
 /// A kairos-agent that is ready to copy the root file system of this container to the node.
 pub(super) struct Installer {
     commands: Commands,
