@@ -70,6 +70,38 @@ fn oversized_image_fails_with_both_sizes() {
     assert_eq!(message(&node, &["preflight", "active"]), "");
 }
 
+/// Since v4.8.0, kairos-agent takes the size of the active image for that of the new one, and does
+/// not count the blocks that are reserved for root.
+#[test]
+fn newer_agent_needs_room_for_active_image() {
+    let rejection = "NoSpace; The image's kairos-agent needs 900 MiB, the size of the node's active \
+        image, but the partition COS_STATE has 800 MiB available.\nnext step: Free space there, or \
+        reinstall the node with a larger partition.";
+    for (init, active_mib, expected) in [
+        ("v4.9.3", 900, rejection),
+        ("v4.8.0", 900, rejection),
+        ("v4.9.3", 800, ""),
+        ("v4.7.4", 900, ""),
+        ("v0.17.3", 900, ""),
+    ] {
+        let node = TestNode::new();
+        let du = format!(
+            "#!/bin/sh\n[ -e \"$2\" ] || exit 1\ncase $2 in\n*/active.img) echo {} ;;\n\
+             */image | */image/) echo 512000 ;;\n*) echo 0 ;;\nesac\n",
+            active_mib * 1024
+        );
+        node.fake_command("du", &du);
+        node.fake_command("df", &DF.replace("4194304 0", "4194304 819200"));
+        let release = format!("KAIROS_VERSION=v2\nKAIROS_INIT_VERSION={init}\n");
+        node.write("image/etc/kairos-release", &release);
+        assert_eq!(message(&node, &["preflight", "active"]), expected, "{init}");
+        // The agent overwrites the file that an interrupted upgrade has left.
+        node.fake_command("du", &du.replace("*/active.img", "*/cOS/*.img"));
+        node.write("host/run/initramfs/cos-state/cOS/transition.img", "");
+        assert_eq!(message(&node, &["preflight", "active"]), "", "{init}");
+    }
+}
+
 #[test]
 fn missing_state_partition_skips_check() {
     let node = full_node();

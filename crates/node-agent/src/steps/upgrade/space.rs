@@ -8,16 +8,22 @@ use std::path::Path;
 use api_types::agent::{OverridableCheck, UpgradeCode};
 use api_types::names::ENV_NODE_IS_DRAINED;
 use kairos_host::boot::BootState;
-use kairos_host::boot_loader::grub;
+use kairos_host::boot_loader::{Slot, grub};
+use kairos_host::version::Version;
 use walkdir::WalkDir;
 
 use super::checks::{CheckResult, fatal, overridable};
 use super::target::Target;
 use super::watchdog;
+use crate::steps::container::FileSystemSize;
 
 /// The remedy for an image that does not fit.
 pub(super) const NO_SPACE_REMEDY: &str =
     "Use a smaller image, or reinstall the node with a larger partition.";
+
+/// Just below v4.8.0, the first Kairos whose agent estimates the size of an image. The agent shows
+/// that only in a real upgrade, so its version has to tell.
+const BEFORE_SIZE_ESTIMATE: Version<'static> = Version("v4.8.0-0");
 
 const RECOVERY_DEVICE: &str = "dev/disk/by-label/COS_RECOVERY";
 /// Directories of the image that kairos-agent never copies.
@@ -49,9 +55,35 @@ pub(super) fn state_partition(target: &Target<'_>) -> CheckResult {
         // The image is on the partition already, and the node only has to boot it.
         return Ok(());
     }
-    let free = free_space(target, &partition)
-        .map(|free| free.saturating_sub(watchdog::space_needed(target)));
-    fits(target, "COS_STATE", free, NO_SPACE_REMEDY)
+    let for_watchdog = watchdog::space_needed(target);
+    let room = room(target, &partition);
+    let free = room.map(|room| room.free.saturating_sub(for_watchdog));
+    fits(target, "COS_STATE", free, NO_SPACE_REMEDY)?;
+    let available = room.map(|room| room.available.saturating_sub(for_watchdog));
+    fits_estimate_of_agent(target, available)
+}
+
+/// Checks the state partition as kairos-agent will after the drain. Newer agents take the size of
+/// the active image for that of the new one, and do not count the blocks reserved for root.
+fn fits_estimate_of_agent(target: &Target<'_>, available: Option<u64>) -> CheckResult {
+    let init = target.image.init_version();
+    if !init.is_some_and(|init| init.is_newer_commit_than(BEFORE_SIZE_ESTIMATE)) {
+        return Ok(());
+    }
+    let active = target.node_root.join(&grub::image_path(Slot::Active));
+    match target.container.kernel.disk_usage(&active).zip(available) {
+        Some((needed, available)) if needed > available => fatal(
+            UpgradeCode::NoSpace,
+            format!(
+                "The image's kairos-agent needs {} MiB, the size of the node's active image, but \
+                 the partition COS_STATE has {} MiB available.",
+                needed / 1024,
+                available / 1024
+            ),
+            "Free space there, or reinstall the node with a larger partition.",
+        ),
+        _ => Ok(()),
+    }
 }
 
 /// Checks the recovery partition without mounting it, because a mount could modify it. A running
@@ -84,7 +116,7 @@ pub(super) fn mounted_recovery_partition(target: &Target<'_>) -> CheckResult {
             let systems = partition.join("cOS");
             let is_plain = systems.is_dir() && !systems.join("recovery.squashfs").exists();
             if is_plain {
-                free_space(target, partition)
+                Some(room(target, partition)?.free)
             } else {
                 None
             }
@@ -135,10 +167,13 @@ fn free_space_in_superblock(stats: &str) -> Option<u64> {
 
 /// Returns the space available for a new system on a mounted partition. kairos-agent keeps the
 /// existing images, but overwrites the leftovers of an interrupted upgrade.
-fn free_space(target: &Target<'_>, partition: &Path) -> Option<u64> {
+fn room(target: &Target<'_>, partition: &Path) -> Option<FileSystemSize> {
     let kernel = target.container.kernel;
     let leftover = kernel.disk_usage(&partition.join("cOS/transition.img"));
-    Some(kernel.file_system_size(partition)?.free + leftover.unwrap_or(0))
+    let mut size = kernel.file_system_size(partition)?;
+    size.free += leftover.unwrap_or(0);
+    size.available += leftover.unwrap_or(0);
+    Some(size)
 }
 
 /// Returns the size of the image without the excluded paths. A pattern counts as the whole
