@@ -251,7 +251,8 @@ impl<'a> Channel<'a> {
 
     /// Returns the tag with which to go on by hand, if the publisher has versions beyond `reached`
     /// only outside the series. Prefers the next minor version of Kubernetes, which a cluster must
-    /// not skip.
+    /// not skip. Returns `None` if that tag has an older Kubernetes, as it may just after a
+    /// maintenance release: the nodes would reject the image, and a later release will catch up.
     fn successor<'t>(
         &self,
         tags: &'t [String],
@@ -300,6 +301,7 @@ impl<'a> Channel<'a> {
                     Reverse(release),
                 )
             })
+            .filter(|(release, _)| release.kubernetes >= reached.kubernetes)
             .map(|(_, tag)| *tag)
     }
 

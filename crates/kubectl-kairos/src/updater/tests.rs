@@ -265,6 +265,10 @@ async fn picks_newest_untried_release_of_series() {
     for (releases, verb, part) in [
         ("4.6.0/1.36.9 4.7.0/1.36.5 4.7.0/1.37.2", "keep", "no newer"),
         ("4.7.0/1.36.5 4.9.0-rc1/1.36.5", "keep", "no newer"),
+        // The nodes run a maintenance release, whose Kubernetes is newer than that of 4.9.0.
+        ("4.7.0/1.36.5 4.9.0/1.36.4", "keep", "no newer"),
+        ("4.7.0/1.36.5 4.9.0/1.36.4 4.9.0/1.37.2", "keep", "no newer"),
+        ("4.7.0/1.36.5 4.9.0/1.35.9", "keep", "no newer"),
         ("4.8.0/1.36.5 4.8.0/1.37.2", "keep", "tried before"),
         ("4.8.0/1.36.5 4.9.0/1.37.2", "fail", "v4.9.0-k3s-v1.37.2"),
         ("4.7.0/1.36.5 5.0.0/1.36.5", "fail", "v5.0.0"),
