@@ -66,7 +66,7 @@ impl SshKey {
     }
 }
 
-/// Returns the place of a stage in a boot, or `None` if no boot runs it.
+/// Returns the place of a stage in a boot, or `None` unless it is one of [`BOOT_STAGES`].
 pub fn boot_order(stage: &str) -> Option<(usize, usize)> {
     BOOT_STAGES.iter().enumerate().find_map(|(index, name)| {
         let suffix = stage.strip_prefix(name)?;

@@ -65,7 +65,9 @@ impl From<Mistake> for Rejection {
 ///
 /// # Errors
 ///
-/// Fails for a [`Mistake`], a file without content, and a key or a stage that no boot runs.
+/// Fails for a [`Mistake`], a file without content, a key that no boot reads, and a stage outside
+/// [`BOOT_STAGES`]. Some of those run in each boot, such as `kairos-agent.bootstrap` of the provider,
+/// but a node can tell neither when they have ended nor whether they have worked.
 pub fn check_for_boot(text: &str) -> Result<(), Rejection> {
     let config = parse(text)?;
     // A failed template or download must not remove the configuration of all nodes.
@@ -84,7 +86,7 @@ pub fn check_for_boot(text: &str) -> Result<(), Rejection> {
         let line = line_of(text, &["stages".to_owned(), stage.clone()]);
         let stages = BOOT_STAGES.join(", ");
         return Err(Rejection::new(
-            &format!("has a stage that no boot runs in line {line}"),
+            &format!("has a stage that a node cannot check in line {line}"),
             &format!("Use one of {stages}, optionally with .before or .after."),
         ));
     }

@@ -153,7 +153,9 @@ fn mistakes_are_named_but_not_quoted() {
         ("a: b\n\tpasswd: hunter2", "not valid YAML in line 2"),
         ("#cloud-config\n", "is empty"),
         ("k3s: {token: hunter2}", "config.yaml.d"),
-        ("stages: {hunter2: []}", "a stage that no boot runs"),
+        ("stages: {hunter2: []}", "a stage that a node cannot check"),
+        // Kairos' provider runs this stage in each boot, and discards its log.
+        ("stages: {kairos-agent.bootstrap: []}", "cannot check"),
         ("users: hunter2", "needs a list for users in line 1"),
         ("a: b\n---\npasswd: hunter2", "continues in line"),
         (&format!("{largest}a"), "larger than 1 MiB"),
