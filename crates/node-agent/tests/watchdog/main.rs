@@ -583,6 +583,23 @@ fn pause_of_machine_does_not_count() {
     }
 }
 
+/// With the least `fallbackAfterSeconds`, the grace period has only 50 seconds.
+#[test]
+fn pause_leaves_grace_period_of_short_timeout() {
+    for resumed in [350, 480, 7000] {
+        for before in ["joined", "unverified"] {
+            let back = resumed + 30;
+            let api = format!("0 starting, 260 {before}, {resumed} absent, {back} joined");
+            let machine = Machine::upgraded(300, &api);
+            machine.write("step", "10\n");
+            let pause = format!("[ $now != 280 ] || echo {resumed}.00 > $HOST_DIR/proc/uptime");
+            machine.write("event", &pause);
+            let (_, output) = machine.boot();
+            leaves_alone(&machine, &output);
+        }
+    }
+}
+
 #[test]
 fn console_says_why_watchdog_ends() {
     let machine = upgraded("0 absent");

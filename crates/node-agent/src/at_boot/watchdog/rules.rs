@@ -28,6 +28,8 @@
 //! The rules never learn whether an action has succeeded. They ask for it again in each step, until
 //! an action ends the process. `docs/decisions/watchdog.md` names the failure that each prevents.
 
+use std::mem;
+
 pub use kairos_host::boot_loader::grub::FallbackOwner;
 use strum::Display;
 
@@ -42,6 +44,8 @@ pub const POLL_SECONDS: u64 = 10;
 /// The number of boots with a change after which the node gives it up, however short they were.
 pub const MAX_BOOTS: usize = 2;
 const MAX_GRACE_SECONDS: u64 = 300;
+/// The time between two steps if the API server and the gateway do not respond.
+const SLOW_POLL_SECONDS: u64 = 30;
 /// Minimum time between two announcements on the console.
 const ANNOUNCEMENT_SECONDS: u64 = 60;
 
@@ -228,6 +232,7 @@ pub struct Watchdog {
     timeouts: Timeouts,
     /// Whether the node has been [`NodeState::Released`] in this boot.
     is_verified: bool,
+    last_poll: Uptime,
     /// The uptimes of the first or the last poll that has found each of these states.
     first_pending: Option<Uptime>,
     last_joined: Uptime,
@@ -247,6 +252,7 @@ impl Watchdog {
             subject,
             timeouts,
             is_verified: false,
+            last_poll: now,
             first_pending: None,
             last_joined: now,
             last_away: now,
@@ -266,6 +272,7 @@ impl Watchdog {
             return vec![Action::Restore];
         }
         let node = self.interpret(seen);
+        self.skip_pause(now);
         self.remember(node, seen.gateway, now);
 
         let mut actions = Vec::from_iter(self.record(node));
@@ -306,6 +313,21 @@ impl Watchdog {
     /// Returns how long a state has to last before the watchdog acts on it.
     fn grace(&self) -> u64 {
         (u64::from(self.timeouts.join) / 6).min(MAX_GRACE_SECONDS)
+    }
+
+    /// Keeps a pause of the machine from using up a grace period, which the node needs afterwards to
+    /// find its cluster again. Such a gap counts like the time between two ordinary polls.
+    fn skip_pause(&mut self, now: Uptime) {
+        let gap = now - mem::replace(&mut self.last_poll, now);
+        if gap > SLOW_POLL_SECONDS.max(self.grace() / 2) {
+            for start in [
+                &mut self.last_joined,
+                &mut self.last_away,
+                &mut self.last_not_missing,
+            ] {
+                *start += gap - POLL_SECONDS;
+            }
+        }
     }
 
     fn guards_image(&self) -> bool {
