@@ -159,8 +159,19 @@ fn full_image_disk_without_registry_is_rejected() {
             "kubelet-arg:\n- image-gc-high-threshold=90\n",
             "From 90 %",
         ),
+        // Kairos writes `k3s.args` here.
+        (
+            "etc/systemd/system/k3s-agent.service.d/override.conf",
+            "ExecStart=/usr/bin/k3s agent --kubelet-arg=image-gc-high-threshold=89\n",
+            "From 89 %",
+        ),
     ] {
         let node = full(91);
+        // k3s passes its settings as flags, which override the kubelet's files.
+        if file.contains("k3s") {
+            let defaults = "host/var/lib/rancher/k3s/agent/etc/kubelet.conf.d/10-own.conf";
+            node.write(defaults, "imageGCHighThresholdPercent: 95\n");
+        }
         node.write(&format!("host/{file}"), content);
         let message = reject(node, "yes");
         assert_eq!(message.is_empty(), rejected.is_empty(), "{file}: {message}");

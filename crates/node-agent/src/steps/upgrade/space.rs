@@ -33,12 +33,15 @@ const NEVER_COPIED: [&str; 3] = ["/mnt", "/run", "/tmp"];
 const DEFAULT_IMAGE_GC_PERCENT: u64 = 85;
 /// The setting's name in a kubelet configuration, and as a flag in the k3s configuration.
 const IMAGE_GC_SETTINGS: [&str; 2] = ["imageGCHighThresholdPercent", "image-gc-high-threshold"];
-/// The locations that may contain the setting. The last occurrence wins.
-const KUBELET_CONFIGS: [&str; 4] = [
+/// The locations that may contain the setting. The last occurrence wins: k3s turns its
+/// configuration into flags for the kubelet, and Kairos writes `k3s.args` to a drop-in of the unit.
+const KUBELET_CONFIGS: [&str; 6] = [
     "etc/kubernetes",
-    "etc/rancher",
     "var/lib/kubelet/config.yaml",
     "var/lib/rancher/k3s/agent/etc/kubelet.conf.d",
+    "etc/rancher",
+    "etc/systemd/system/k3s.service.d",
+    "etc/systemd/system/k3s-agent.service.d",
 ];
 
 /// Checks the partition of the active system.
