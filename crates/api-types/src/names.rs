@@ -61,8 +61,10 @@ pub const CONTAINER_NAME: &str = "nodeop";
 pub const CONTROL_PLANE_LABELS: [&str; 3] = [
     "node-role.kubernetes.io/control-plane",
     "node-role.kubernetes.io/master",
-    "node-role.kubernetes.io/etcd",
+    ETCD_ROLE_LABEL,
 ];
+/// The label of a node that runs etcd.
+pub(crate) const ETCD_ROLE_LABEL: &str = "node-role.kubernetes.io/etcd";
 
 /// Environment variable of the command's container: the path at which the node's root file system
 /// is mounted.

@@ -5,9 +5,10 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use crate::agent::NodeRole;
-use crate::names::{ANNOTATION_DO_NOT_DISRUPT, CONTROL_PLANE_LABELS, VALUE_TRUE};
+use crate::names::{ANNOTATION_DO_NOT_DISRUPT, CONTROL_PLANE_LABELS, ETCD_ROLE_LABEL, VALUE_TRUE};
 
-/// Condition by which k3s says whether a control-plane node is a healthy, voting etcd member.
+/// Condition by which k3s says whether a node is a voting etcd member, and reports etcd's alarms.
+/// The condition stays true for a member that is unreachable.
 const ETCD_IS_VOTER: &str = "EtcdIsVoter";
 
 /// Questions about a Node.
@@ -76,11 +77,13 @@ pub trait NodeExt: ResourceExt {
     ///
     /// # Errors
     ///
-    /// Returns the cause if the node is not Ready, or its etcd member is unhealthy or has no vote.
+    /// Returns the cause if the node is not Ready, has no vote in etcd, or etcd has an alarm.
     fn serves_control_plane(&self) -> Result<(), String> {
         self.readiness()?;
+        // A former member loses the label, but k3s fails to remove its condition.
+        let is_member = self.labels().contains_key(ETCD_ROLE_LABEL);
         match self.condition(ETCD_IS_VOTER) {
-            Some(voter) if voter.status != "True" => Err(format!(
+            Some(voter) if is_member && voter.status != "True" => Err(format!(
                 "its kubelet is up, but its condition {ETCD_IS_VOTER} is {}: {}",
                 voter.status,
                 quote(voter)

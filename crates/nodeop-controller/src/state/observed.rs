@@ -571,13 +571,29 @@ mod tests {
         }
     }
 
+    fn with_role(role: &str, conditions: &serde_json::Value) -> Node {
+        let labels = json!({format!("node-role.kubernetes.io/{role}"): "true"});
+        as_read(&json!({"metadata": {"labels": labels}, "status": {"conditions": conditions}}))
+    }
+
+    /// With `--disable-etcd`, k3s removes the label of a former member, but not its condition.
+    #[test]
+    fn etcd_condition_of_former_member_is_ignored() {
+        let conditions = json!([
+            {"type": "Ready", "status": "True"},
+            {"type": "EtcdIsVoter", "status": "False", "reason": "NotAMember"},
+        ]);
+        let node = with_role("control-plane", &conditions);
+        assert_eq!(node.serves_control_plane(), Ok(()));
+    }
+
     #[test]
     fn etcd_non_voter_does_not_serve_control_plane() {
         let server = |ready: &str, voter: Option<&str>| -> Result<(), String> {
             let mut conditions =
                 vec![json!({"type": "Ready", "status": ready, "message": "It stopped."})];
             conditions.extend(voter.map(|voter| json!({"type": "EtcdIsVoter", "status": voter})));
-            as_read::<Node>(&json!({"status": {"conditions": conditions}})).serves_control_plane()
+            with_role("etcd", &json!(conditions)).serves_control_plane()
         };
         assert_eq!(server("True", None), Ok(()));
         assert_eq!(server("True", Some("True")), Ok(()));
@@ -607,7 +623,7 @@ mod tests {
                 {"type": "Ready", "status": "True"},
                 {"type": "EtcdIsVoter", "status": "False", "reason": reason, "message": message},
             ]);
-            let node: Node = as_read(&json!({"status": {"conditions": conditions}}));
+            let node = with_role("etcd", &conditions);
             let cause = node.serves_control_plane().unwrap_err();
             let quote = format!("EtcdIsVoter is False: {}", message.trim_end());
             assert!(cause.ends_with(&quote), "{cause}");
