@@ -20,6 +20,7 @@ spec:
           containers:
           - name: snapshot
             image: busybox:1.37
+            # If k3s has its own data-dir or port, add --data-dir or --etcd-server.
             command: [chroot, /host, k3s, etcd-snapshot, save, --name, before-upgrade]
             securityContext: {privileged: true}
             volumeMounts: [{name: host, mountPath: /host}]

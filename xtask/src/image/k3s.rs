@@ -49,7 +49,7 @@ fn pack(files: &[(String, Vec<u8>)], path: &Path) -> anyhow::Result<()> {
         let mut header = Header::new_gnu();
         header.set_mode(0o600);
         header.set_size(content.len() as u64);
-        // k3s ignores a new version of a file unless its modification time is later.
+        // k3s ignores a new version of a file unless its modification time has changed.
         header.set_mtime(now);
         archive.append_data(&mut header, name, &**content)?;
     }
