@@ -1,5 +1,6 @@
 #!/bin/sh
-# Stands in for kairos-agent in test images. It accepts only command lines that the real one gets.
+# Stands in for kairos-agent v4.9.3 in test images, or for an old one if the image has no
+# KAIROS_INIT_VERSION. It accepts only command lines that the real one gets.
 # docs/decisions/test-clusters.md describes the files that it writes.
 set -eu
 state=/run/initramfs/cos-state
@@ -15,12 +16,31 @@ copy_digest() {
     [ ! -e "$1/etc/kairos-image-digest" ] || cp "$1/etc/kairos-image-digest" "$state/$2.digest"
 }
 
+# usage: init_version ROOT
+init_version() {
+    sed -n 's/^KAIROS_INIT_VERSION=//p' "$1/etc/kairos-release" | tr -d '"'
+}
+
+# The real one makes these checks only after the drain, so the preflight has to foresee them.
+check_version_and_space() {
+    running=$(init_version "$HOST_DIR")
+    oldest=$(printf '%s\n' "$running" "$own_version" | sort -V | head -n 1)
+    [ -n "$running" ] && [ "$oldest" = "$running" ] || fail "refusing a downgrade from $running"
+    [ "$system" = active ] || return 0
+    available=$(df -Pk "$state" | awk 'END { print $4 }')
+    [ "$available" -ge "$(du -k "$state/cOS/active.img" | cut -f 1)" ] ||
+        fail "not enough free space on the state partition"
+}
+
+own_version=$(init_version '')
 case "$*" in
 "upgrade --help")
     echo "   --source value  --recovery  --exclude-path value"
     exit
     ;;
-"config get upgrade")
+"help upgrade-finalize")
+    [ -n "$own_version" ] || fail "No help topic for 'upgrade-finalize'"
+    echo "   --context-file string"
     exit
     ;;
 "upgrade --source dir:/dev/null/none")
@@ -55,6 +75,11 @@ grep -q ' /etc/resolv.conf ' /proc/mounts || fail "there is no DNS"
 [ "$(id -u)" = 0 ] || fail "not root"
 [ -e /dev/node-name ] || fail "/dev is not the node's"
 [ -d "$state" ] || fail "/run is not the node's: no state partition"
+# An upgrade reads the node's cloud configs, and goes on after an invalid one.
+if cat "$HOST_DIR"/oem/*.yaml 2> /dev/null | grep -A 1 '^upgrade:' | grep -q 'recovery: true'; then
+    system=recovery
+fi
+[ -z "$own_version" ] || check_version_and_space
 
 echo "$all" >> "$state/calls"
 case $(cat /etc/stand-in) in

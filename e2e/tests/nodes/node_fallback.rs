@@ -26,7 +26,7 @@ const BAD_FLAGS: &str = "--no-such-flag\n";
 const TIMEOUT: Duration = Duration::from_mins(8);
 
 fn release(version: &str) -> String {
-    format!("KAIROS_ID=\"kairos\"\nKAIROS_VERSION=\"{version}\"\n")
+    format!("KAIROS_ID=\"kairos\"\nKAIROS_VERSION=\"{version}\"\nKAIROS_INIT_VERSION=v4.9.3\n")
 }
 
 async fn start() -> (Arc<Cluster>, RealNodes) {

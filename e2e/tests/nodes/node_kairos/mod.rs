@@ -38,7 +38,7 @@ const HOOKS: &str = "stages:
 const RESOLV_CONF: &str = "# of the image\n";
 
 fn release(version: &str) -> String {
-    format!("KAIROS_ID=\"kairos\"\nKAIROS_VERSION=\"{version}\"\n")
+    format!("KAIROS_ID=\"kairos\"\nKAIROS_VERSION=\"{version}\"\nKAIROS_INIT_VERSION=v4.9.3\n")
 }
 
 struct Fixture {
