@@ -57,6 +57,7 @@ mod vm {
     mod vm_guarded_nodeop;
     mod vm_hangs;
     mod vm_interrupted;
+    mod vm_new_kairos;
     mod vm_rollback;
     mod vm_trusted_boot;
     mod vm_upgrade;

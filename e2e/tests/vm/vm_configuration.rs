@@ -91,7 +91,10 @@ struct Test {
 
 impl Test {
     async fn start(log: &str, mode: BootMode) -> Self {
-        let fixture = Fixture::start_with(log, mode, |_, _| Ok(())).await.unwrap();
+        Self::new(Fixture::start_with(log, mode, |_, _| Ok(())).await.unwrap()).await
+    }
+
+    async fn new(fixture: Fixture) -> Self {
         fixture.machine.run(PREPARE).await.unwrap();
         let (unit, _) = kubelet(&fixture.distribution);
         Self {
@@ -271,6 +274,41 @@ async fn lost_partition_is_undone(log: &str, mode: BootMode) {
     println!("{}", test.fixture.times);
     assert_eq!(test.failed, Vec::<&str>::new());
     assert_eq!(test.run(&format!("cat {file}")).await, EARLIER);
+}
+
+/// Since Kairos v4.4.0, a failed mount ends the boot before the watchdog's stage.
+pub(crate) async fn mistyped_mount_is_undone(fixture: Fixture) {
+    let mut test = Test::new(fixture).await;
+    let volumes = "LABEL=COS_PERSISTENT:/usr/local LABEL=DAAT:/var/lib/data";
+    let layout = json!({
+        "environment_file": "/run/cos/cos-layout.env", "environment": {"VOLUMES": volumes},
+    });
+    let bad = json!({"stages": {"rootfs": [layout]}});
+    let rescued = Outcome {
+        boots: 1,
+        ..Outcome::undone().without_good_edit()
+    };
+    let message = test.edit("mistyped mount", &bad, SHORT, rescued).await;
+
+    println!("{}", test.fixture.times);
+    assert_eq!(test.failed, Vec::<&str>::new());
+    assert!(message.contains("has failed to mount"), "{message}");
+}
+
+/// Since Kairos v4.4.0, systemd kills the stage `fs` after 90 seconds, and a host name persists.
+#[tokio::test(flavor = "multi_thread")]
+async fn killed_stage_and_host_name_are_undone() {
+    let mut test = Test::start("stage-and-name", BootMode::Grub).await;
+    let undone = || Outcome::undone().without_good_edit();
+    let hangs = json!({"stages": {"fs": [{"name": "Wait", "commands": ["sleep 1d"]}]}});
+    let message = test.edit("hang in fs", &hangs, LONG, undone()).await;
+    let renames = json!({"runcmd": ["hostnamectl hostname other"]});
+    test.edit("host name", &renames, SHORT, undone()).await;
+
+    println!("{}", test.fixture.times);
+    assert_eq!(test.failed, Vec::<&str>::new());
+    assert!(message.contains("\"Wait\" in the stage fs"), "{message}");
+    assert_eq!(test.run("cat /etc/hostname").await.trim(), NODE);
 }
 
 #[tokio::test(flavor = "multi_thread")]

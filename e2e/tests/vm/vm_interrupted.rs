@@ -9,11 +9,6 @@ use e2e::wait;
 
 /// Time within which a write or a deletion has ended, without hardware virtualization.
 const TIMEOUT: Duration = Duration::from_mins(30);
-/// Kairos links an extension into /run whatever it contains. The link there is what a boot leaves.
-pub(crate) const LOAD_EXTENSION: &str = "mkdir -p /var/lib/kairos/extensions
-touch /var/lib/kairos/extensions/firmware.sysext.raw
-kairos-agent sysext enable --active firmware
-ln -s /var/lib/kairos/extensions/active/firmware.sysext.raw /run/extensions/";
 pub(crate) const LOADED_EXTENSIONS: &str = "ls /run/extensions";
 /// Stops the node agent while kairos-agent moves the images, and ends when kairos-agent has ended.
 /// The command line of a process is empty from then on.
@@ -26,6 +21,21 @@ ps -o ppid= -p "$kairos_agent" > /run/stopped
 kill -STOP $(cat /run/stopped)
 while grep -qs . "/proc/$kairos_agent/cmdline"; do sleep 1; done
 "#;
+
+/// Enables an extension for the active slot with the machine's own kairos-agent. The link in /run
+/// is what a boot leaves.
+pub(crate) async fn load_extension(fixture: &Fixture) {
+    let files = [("usr/bin/firmware", "#!/bin/sh\n")];
+    let url = fixture.publish_extension("firmware", &files).unwrap();
+    let script = format!(
+        "set -e
+        cd /var/lib/kairos
+        curl --fail --silent --create-dirs --output extensions/firmware.sysext.raw {url}
+        kairos-agent sysext enable --active firmware
+        ln -s $PWD/extensions/active/firmware.sysext.raw /run/extensions/"
+    );
+    fixture.machine.run(&script).await.unwrap();
+}
 
 /// Runs a script in the background of the machine, when kairos-agent has next written an image.
 async fn after_write(fixture: &Fixture, script: &str) {
@@ -40,7 +50,7 @@ async fn after_write(fixture: &Fixture, script: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn power_cut_ends_in_previous_image_with_its_extension() {
     let mut fixture = Fixture::start("power-cut").await.unwrap();
-    fixture.machine.run(LOAD_EXTENSION).await.unwrap();
+    load_extension(&fixture).await;
     // The kernel of the machine resets it at once, and loses what it has not written.
     after_write(&fixture, "echo b > /proc/sysrq-trigger").await;
     let boot = fixture.machine.boot_id().await.unwrap();
@@ -74,7 +84,7 @@ async fn power_cut_ends_in_previous_image_with_its_extension() {
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_upgrade_does_not_boot_its_image() {
     let mut fixture = Fixture::start("deletion").await.unwrap();
-    fixture.machine.run(LOAD_EXTENSION).await.unwrap();
+    load_extension(&fixture).await;
     after_write(&fixture, "touch /run/written").await;
     let boot = fixture.machine.boot_id().await.unwrap();
     let upgrade = Upgrade {

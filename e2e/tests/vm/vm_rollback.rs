@@ -13,7 +13,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use serde_json::json;
 
-use crate::vm::vm_interrupted::{LOAD_EXTENSION, LOADED_EXTENSIONS};
+use crate::vm::vm_interrupted::{LOADED_EXTENSIONS, load_extension};
 
 /// Time within which a retry has verified the machine again.
 const RETRY_TIMEOUT: Duration = Duration::from_mins(15);
@@ -22,7 +22,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_mins(15);
 async fn machine_returns_to_good_image() {
     let mut fixture = Fixture::start("rollback").await.unwrap();
     // Only this boot of the good image uses the active slot, and so can load its extensions.
-    fixture.machine.run(LOAD_EXTENSION).await.unwrap();
+    load_extension(&fixture).await;
     rollback_restores_application(&mut fixture, INSTALLED).await;
     assert_eq!(fixture.booted().await.unwrap(), "v3.6.0 COS_PASSIVE");
     let extensions = fixture.machine.run(LOADED_EXTENSIONS).await.unwrap();
