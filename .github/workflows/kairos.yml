@@ -12,7 +12,7 @@ on:
         description: Names of the images, separated by commas
 permissions: {}
 env:
-  IMAGES: ${{ inputs.images || 'quay.io/kairos/auroraboot:v4.7.0,quay.io/containers/buildah:v1.43.1,quay.io/kairos/kairos-init:v4.7.0' }}
+  IMAGES: ${{ inputs.images || 'quay.io/kairos/auroraboot:v4.9.3,quay.io/containers/buildah:v1.43.1,quay.io/kairos/kairos-init:v4.9.3' }}
 jobs:
   build:
     runs-on: ubuntu-24.04
@@ -35,6 +35,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
+        - {test: vm_new_kairos, firmware: uefi, kubernetes: kubelet}
         - {test: vm_upgrade, firmware: bios, kubernetes: kubelet}
         - {test: vm_upgrade, firmware: bios, kubernetes: k3s}
         - {test: vm_upgrade, firmware: uefi, kubernetes: k3s}
