@@ -13,7 +13,7 @@ use std::path::Path;
 use kairos_host::root::HostRoot;
 
 use crate::host::files::{PERSISTENT, sync_file_system};
-use crate::host::image_files::ImageFiles;
+use crate::host::previous_image::image_files::ImageFiles;
 
 /// Runs the subcommand `restore-files`.
 pub(crate) fn restore_files() -> anyhow::Result<()> {

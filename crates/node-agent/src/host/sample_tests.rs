@@ -9,10 +9,10 @@ use kairos_host::root::HostRoot;
 use strum::IntoEnumIterator as _;
 use tempfile::TempDir;
 
-use super::configuration::Marker;
-use super::last_upgrade::LastUpgrade;
-use super::notes::{Gateway, Note, Notes, Verification};
-use super::plan::Plan;
+use super::previous_image::last_upgrade::LastUpgrade;
+use super::watchdog::configuration::Marker;
+use super::watchdog::notes::{Gateway, Note, Notes, Verification};
+use super::watchdog::plan::Plan;
 
 /// Returns a node that has only this file.
 fn node_with(path: &str, text: &str) -> (TempDir, HostRoot) {

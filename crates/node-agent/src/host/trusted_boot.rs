@@ -1,6 +1,8 @@
 //! Decides whether a node with Trusted Boot can start a file, by comparing it with the running
 //! system. Upgrades, rollbacks and the watchdog use this. See docs/decisions/trusted-boot.md.
 
+pub(crate) mod pe;
+
 use std::path::Path;
 use std::{fmt, fs, io};
 
@@ -10,7 +12,7 @@ use kairos_host::boot_loader::Slot;
 use kairos_host::boot_loader::systemd_boot::{self, Layout, SystemdBoot};
 use kairos_host::root::HostRoot;
 
-use crate::host::pe::{PeFile, Signer, Verified};
+use pe::{PeFile, Signer, Verified};
 
 /// The [`POLICY`] of the running UKI, which systemd-stub hands to the system.
 pub(crate) const RUNNING_POLICY: &str = "run/systemd/tpm2-pcr-signature.json";

@@ -19,14 +19,15 @@ use kairos_host::commands::Commands;
 use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 
+use crate::host::cloud_config::hooks;
+use crate::host::cloud_config::late_stages::{self, LATE_STAGES};
 use crate::host::commands::SYSTEM_PATH;
-use crate::host::configuration::{self, Marker, REJECTED, SAVED};
 use crate::host::files::{OEM, remove_file, write_atomically, write_executable};
-use crate::host::hooks;
-use crate::host::late_stages::{self, LATE_STAGES};
-use crate::host::notes::{Note, Notes, Verification};
-use crate::host::plan::{
-    Change, HOOK, PERSISTENT_BINARY, Plan, Probe, RUNNING_PLAN, RUNTIME_DIRECTORY, Timeouts, UNIT,
+use crate::host::watchdog::HOOK;
+use crate::host::watchdog::configuration::{self, Marker, REJECTED, SAVED};
+use crate::host::watchdog::notes::{Note, Notes, Verification};
+use crate::host::watchdog::plan::{
+    Change, PERSISTENT_BINARY, Plan, Probe, RUNNING_PLAN, RUNTIME_DIRECTORY, Timeouts, UNIT,
     UNIT_DIRECTORY,
 };
 use crate::steps::Failure;

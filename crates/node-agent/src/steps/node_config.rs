@@ -21,10 +21,10 @@ use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 use ring::digest::{SHA256, digest};
 
-use crate::host::config_check::{Checked, SKIPPED};
-use crate::host::configuration::{SAVED, save_files_of};
-use crate::host::declared::read_cloud_config;
+use crate::host::cloud_config::config_check::{Checked, SKIPPED};
+use crate::host::cloud_config::declared::read_cloud_config;
 use crate::host::files::{remove_file, write_private};
+use crate::host::watchdog::configuration::{SAVED, save_files_of};
 use crate::steps::Failure;
 use crate::steps::container::Container;
 use dropped::Edit;

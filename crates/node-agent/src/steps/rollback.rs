@@ -13,12 +13,12 @@ use kairos_host::digest;
 use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 
-use crate::host::datastore::{Downgrade, has_datastore, kubernetes_downgrade};
-use crate::host::image_files::ImageFiles;
-use crate::host::last_upgrade::{self, PreviousImage};
-use crate::host::passive_boot;
-use crate::host::pe::PeFile;
+use crate::host::previous_image::datastore::{Downgrade, has_datastore, kubernetes_downgrade};
+use crate::host::previous_image::image_files::ImageFiles;
+use crate::host::previous_image::last_upgrade::{self, PreviousImage};
+use crate::host::previous_image::passive_boot;
 use crate::host::trusted_boot::RunningSystem;
+use crate::host::trusted_boot::pe::PeFile;
 use crate::steps::Failure;
 use crate::steps::container::Container;
 use crate::steps::control_plane::{self, ComponentList};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 
-use crate::host::notes::Gateway;
-use crate::host::plan::{Plan, Probe};
+use crate::host::watchdog::notes::Gateway;
+use crate::host::watchdog::plan::{Plan, Probe};
 use crate::steps::container::Container;
 
 /// The time between two attempts, which is also the time between two reports of the watchdog.

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use node_agent::host::plan::{Change, Loader, Plan, Timeouts};
+use node_agent::host::watchdog::plan::{Change, Loader, Plan, Timeouts};
 use serde_json::{Value, json};
 
 use crate::test_node::{STATE, TestNode, read};

@@ -18,7 +18,7 @@ use kairos_host::boot_loader::Slot;
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use node_agent::at_boot::watchdog::{self, Environment, Wakeup};
-use node_agent::host::plan::{Change, Loader, Plan, Probe, Timeouts};
+use node_agent::host::watchdog::plan::{Change, Loader, Plan, Probe, Timeouts};
 use node_agent::steps::container::{Container, FileSystemSize, Kernel};
 use serde_json::Value;
 

@@ -7,7 +7,7 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use node_agent::host::plan::{Change, Loader, Plan, Probe, Timeouts};
+use node_agent::host::watchdog::plan::{Change, Loader, Plan, Probe, Timeouts};
 use serde_json::Value;
 
 const HOOK: &str = "oem/95_rollback_watchdog.yaml";

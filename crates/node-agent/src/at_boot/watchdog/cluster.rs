@@ -20,7 +20,7 @@ use serde::Deserialize;
 use super::gateway;
 use super::rules::NodeState;
 use crate::host::log::log;
-use crate::host::plan::{Change, Probe, RUNTIME_DIRECTORY};
+use crate::host::watchdog::plan::{Change, Probe, RUNTIME_DIRECTORY};
 
 /// Where kubeadm, other installers, k3s, RKE2 and k0s keep the kubeconfig of the kubelet.
 const KUBECONFIGS: [&str; 5] = [

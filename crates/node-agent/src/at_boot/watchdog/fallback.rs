@@ -10,8 +10,8 @@ use kairos_host::boot_loader::systemd_boot::SystemdBoot;
 use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 
-use crate::host::plan::Loader;
 use crate::host::trusted_boot::RunningSystem;
+use crate::host::watchdog::plan::Loader;
 
 /// Whether the node may be sent to its previous image.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use kairos_host::root::HostRoot;
 use strum::IntoEnumIterator as _;
 
 use super::rules::Gateway;
-use crate::host::plan::Uplink;
+use crate::host::watchdog::plan::Uplink;
 
 /// The flag of an ARP entry whose hardware address is known: `ATF_COM` in arp(7).
 const COMPLETE_ENTRY: u32 = 0x2;

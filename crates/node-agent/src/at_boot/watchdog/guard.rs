@@ -32,12 +32,13 @@ use super::rules::{
     Action, MAX_BOOTS, NodeState, Observation, Problem, Reason, Subject, Timeouts, Trial,
     restores_at_boot,
 };
-use crate::host::configuration::cloud_configs::{self, Changed};
-use crate::host::configuration::{self, Marker};
+use crate::host::cloud_config::hooks;
 use crate::host::files::{OEM, PERSISTENT, unless_missing, write_atomically, write_private};
-use crate::host::hooks;
-use crate::host::notes::{GATEWAY_REPORT, Note, Notes, Verification};
-use crate::host::plan::{Change, HOOK, Plan, Uplink};
+use crate::host::watchdog::HOOK;
+use crate::host::watchdog::configuration::cloud_configs::{self, Changed};
+use crate::host::watchdog::configuration::{self, Marker};
+use crate::host::watchdog::notes::{GATEWAY_REPORT, Note, Notes, Verification};
+use crate::host::watchdog::plan::{Change, Plan, Uplink};
 
 /// The units that may run the kubelet, whose log explains most failures.
 const KUBELET_UNITS: [&str; 7] = [

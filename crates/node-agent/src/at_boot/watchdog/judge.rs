@@ -11,11 +11,11 @@ use kairos_host::timeout::within;
 use super::Environment;
 use super::evidence::{self, Expected, Log};
 use super::rules::Trial;
-use crate::host::config_check::{self, Checked, Scope};
-use crate::host::configuration::cloud_configs::{self, Changed};
-use crate::host::declared;
-use crate::host::late_stages::{self, LATE_STAGES};
-use crate::host::notes::{Note, Notes};
+use crate::host::cloud_config::config_check::{self, Checked, Scope};
+use crate::host::cloud_config::declared;
+use crate::host::cloud_config::late_stages::{self, LATE_STAGES};
+use crate::host::watchdog::configuration::cloud_configs::{self, Changed};
+use crate::host::watchdog::notes::{Note, Notes};
 
 /// The log of the stages `rootfs` and `initramfs` in this boot. Trusted Boot may hide it.
 const EARLY_LOG: &str = "run/immucore/immucore.log";

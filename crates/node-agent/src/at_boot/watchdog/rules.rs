@@ -33,8 +33,8 @@ use std::mem;
 pub use kairos_host::boot_loader::grub::FallbackOwner;
 use strum::Display;
 
-pub use crate::host::notes::{Gateway, Verification};
-pub use crate::host::plan::{Loader, Timeouts};
+pub use crate::host::watchdog::notes::{Gateway, Verification};
+pub use crate::host::watchdog::plan::{Loader, Timeouts};
 
 /// Seconds since the boot. The wall clock may jump, so the watchdog never reads it.
 pub type Uptime = u64;

@@ -25,7 +25,7 @@ use kairos_host::cloud_config::{self, SshKey, Step};
 use kairos_host::root::HostRoot;
 
 use super::short_hash;
-use crate::host::declared::{ORIGINALS, all_steps, authorized_keys, is_persistent};
+use crate::host::cloud_config::declared::{ORIGINALS, all_steps, authorized_keys, is_persistent};
 use crate::host::files::{remove_file, unless_missing};
 
 /// The files to which yip writes time settings, in its present and in earlier versions.

@@ -10,7 +10,7 @@ use kairos_host::commands::Commands;
 use tempfile::TempDir;
 
 use super::*;
-use crate::host::declared::{ORIGINALS, cloud_configs};
+use crate::host::cloud_config::declared::{ORIGINALS, cloud_configs};
 use crate::steps::container::{FileSystemSize, Kernel};
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";

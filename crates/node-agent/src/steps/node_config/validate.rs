@@ -9,7 +9,7 @@ use kairos_host::cloud_config::{self, Mistake, Rejection};
 use kairos_host::commands::Commands;
 
 use super::Written;
-use crate::host::config_check::{self, Checked, Scope};
+use crate::host::cloud_config::config_check::{self, Checked, Scope};
 use crate::steps::Failure;
 
 /// For each call of kairos-agent. Six calls fit into the deadline of the preflight.

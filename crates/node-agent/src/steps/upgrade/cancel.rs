@@ -15,11 +15,13 @@ use kairos_host::root::HostRoot;
 
 use super::installed::RUNNING_ID_FILE;
 use super::target::{WRITTEN_IMAGE_FILE, was_moved_to_passive};
+use crate::host::cloud_config::hooks;
 use crate::host::files::remove_file;
-use crate::host::notes::{Note, Notes, Verification};
-use crate::host::plan::{Change, HOOK, Plan};
+use crate::host::previous_image::last_upgrade;
 use crate::host::trusted_boot::RunningSystem;
-use crate::host::{hooks, last_upgrade};
+use crate::host::watchdog::HOOK;
+use crate::host::watchdog::notes::{Note, Notes, Verification};
+use crate::host::watchdog::plan::{Change, Plan};
 use crate::steps::Failure;
 use crate::steps::container::Container;
 

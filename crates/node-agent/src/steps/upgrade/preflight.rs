@@ -11,7 +11,7 @@ use kairos_host::version::KubernetesMinor;
 use super::checks::{CHECKS, CheckResult, Facts, Rejection, RejectionCode, Scope, fatal};
 use super::target::Target;
 use super::{probes, space, watchdog};
-use crate::host::passive_boot;
+use crate::host::previous_image::passive_boot;
 use crate::steps::Failure;
 
 /// Explains [`UpgradeCode::NotRunning`].

@@ -5,8 +5,8 @@ use api_types::agent::MOUNTED_AGENT_PATH;
 use kairos_host::boot_loader::{ImageId, Slot};
 
 use super::target::Target;
-use crate::host::image_files::{ImageFiles, Source};
-use crate::host::passive_boot;
+use crate::host::previous_image::image_files::{ImageFiles, Source};
+use crate::host::previous_image::passive_boot;
 
 /// Enables the extensions of the system `running` for the passive slot, and saves the node's files
 /// that the `new` system is going to replace. Returns a warning about files that are not saved.

@@ -16,7 +16,7 @@ use super::installed::{self, Finding, Findings, SlotsBefore};
 use super::space::NO_SPACE_REMEDY;
 use super::target::Target;
 use crate::host::files::write_atomically;
-use crate::host::pe::PeFile;
+use crate::host::trusted_boot::pe::PeFile;
 use crate::host::trusted_boot::{Defect, POLICY, RUNNING_POLICY, RunningSystem, running_uki};
 
 /// The directory of an image with the output of `auroraboot build-uki`.

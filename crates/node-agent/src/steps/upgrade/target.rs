@@ -16,7 +16,7 @@ use kairos_host::release::Release;
 use kairos_host::root::HostRoot;
 
 use super::args::UpgradeArgs;
-use crate::host::datastore::{has_datastore, kubernetes_downgrade};
+use crate::host::previous_image::datastore::{has_datastore, kubernetes_downgrade};
 use crate::host::trusted_boot;
 use crate::steps::container::Container;
 

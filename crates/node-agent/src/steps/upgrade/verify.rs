@@ -4,8 +4,8 @@ use api_types::agent::{OverridableCheck, StepResult, UpgradeCode};
 use kairos_host::boot::BootState;
 
 use super::target::{Comparison, Target};
-use crate::host::image_files::ImageFiles;
-use crate::host::notes::{GATEWAY_REPORT, Note, Notes, Verification};
+use crate::host::previous_image::image_files::ImageFiles;
+use crate::host::watchdog::notes::{GATEWAY_REPORT, Note, Notes, Verification};
 use crate::steps::Failure;
 use crate::steps::control_plane::{self, ComponentList};
 use crate::steps::watchdog::{GatewayCheck, wait_for_gateway};

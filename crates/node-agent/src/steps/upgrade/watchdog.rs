@@ -16,11 +16,13 @@ use kairos_host::boot_loader::{ImageId, Slot};
 use kairos_host::root::HostRoot;
 
 use super::target::{Comparison, Target};
+use crate::host::cloud_config::hooks;
+use crate::host::commands;
 use crate::host::files::{OEM, write_executable};
-use crate::host::last_upgrade::LastUpgrade;
-use crate::host::notes::{Note, Notes};
-use crate::host::plan::{Change, HOOK, Loader, Plan, Timeouts, image_name};
-use crate::host::{commands, hooks};
+use crate::host::previous_image::last_upgrade::LastUpgrade;
+use crate::host::watchdog::HOOK;
+use crate::host::watchdog::notes::{Note, Notes};
+use crate::host::watchdog::plan::{Change, Loader, Plan, Timeouts, image_name};
 use crate::steps::watchdog::{Trial, TrialError};
 
 const INTERVAL: Duration = Duration::from_secs(2);

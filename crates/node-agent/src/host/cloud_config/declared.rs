@@ -11,8 +11,8 @@ use kairos_host::cloud_config::{self, Step};
 use kairos_host::root::HostRoot;
 use walkdir::WalkDir;
 
+use crate::host::cloud_config::hooks::SECOND_DIRECTORY;
 use crate::host::files::{OEM, PERSISTENT};
-use crate::host::hooks::SECOND_DIRECTORY;
 
 /// Where a node keeps what its NodeConfigs have replaced. Only root can enter it.
 pub(crate) const ORIGINALS: &str = "/usr/local/.kairos/node-configs";

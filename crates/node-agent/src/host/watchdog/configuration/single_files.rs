@@ -16,7 +16,7 @@ use kairos_host::root::HostRoot;
 use walkdir::WalkDir;
 
 use super::SAVED;
-use crate::host::declared;
+use crate::host::cloud_config::declared;
 use crate::host::files::{OEM, remove_file};
 
 /// The directory in [`SAVED`] for the copies, with their paths on the node.

@@ -9,7 +9,7 @@ use walkdir::WalkDir;
 use walkdir::os::unix::MetadataExt as _;
 
 use super::{Content, hash, read_content};
-use crate::host::pe::PeFile;
+use crate::host::trusted_boot::pe::PeFile;
 
 /// Where the files of a new system are.
 #[derive(Clone, Copy, Debug)]

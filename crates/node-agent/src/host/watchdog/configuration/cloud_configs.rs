@@ -9,7 +9,7 @@ use kairos_host::cloud_config::{self, Step};
 use kairos_host::root::HostRoot;
 
 use super::{EXCLUDED, SAVED};
-use crate::host::declared;
+use crate::host::cloud_config::declared;
 
 /// A cloud config that the command has added, edited or removed.
 #[derive(PartialEq, Eq)]

@@ -25,9 +25,11 @@ use kairos_host::commands::Commands;
 use kairos_host::root::HostRoot;
 use strum::{Display, EnumIter, IntoEnumIterator as _};
 
-use crate::host::declared::ORIGINALS;
+use crate::host::cloud_config::declared::ORIGINALS;
+use crate::host::cloud_config::hooks;
 use crate::host::files::{OEM, remove_file};
-use crate::host::{hooks, image_files, notes, plan};
+use crate::host::previous_image::image_files;
+use crate::host::watchdog::{HOOK, notes};
 pub(crate) use single_files::{save_declared, save_files_of};
 
 /// The configuration from before the change, with the same paths as on the node.
@@ -38,7 +40,7 @@ pub(crate) const REJECTED: &str = "/usr/local/.kairos/configuration/rejected";
 const EXCLUDED: [&str; 5] = [
     "grubenv",
     "lost+found",
-    plan::HOOK,
+    HOOK,
     image_files::HOOK,
     notes::SPARE_DIRECTORY,
 ];

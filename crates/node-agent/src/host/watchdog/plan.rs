@@ -23,12 +23,11 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use strum::EnumIter;
 
-use crate::host::configuration::rescue_filter;
 use crate::host::files::OEM;
-use crate::host::notes::{IMAGE_DIRECTORY, Note, Notes, spare_directory};
+use crate::host::watchdog::HOOK;
+use crate::host::watchdog::configuration::rescue_filter;
+use crate::host::watchdog::notes::{IMAGE_DIRECTORY, Note, Notes, spare_directory};
 
-/// The file name of the hook.
-pub(crate) const HOOK: &str = "95_rollback_watchdog.yaml";
 /// Has the files that a watchdog needs for only one boot.
 pub(crate) const RUNTIME_DIRECTORY: &str = "/run/rollback-watchdog";
 /// The plan of the watchdog that runs in this boot, as JSON.

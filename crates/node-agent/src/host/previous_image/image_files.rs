@@ -46,14 +46,14 @@ use rustix::fs::{
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
+use crate::host::cloud_config::hooks;
 use crate::host::files::{read_json, unless_missing, write_atomically};
-use crate::host::hooks;
 use crate::host::log::log;
 use shipped::ShippedFile;
 pub(crate) use shipped::Source;
 
 /// Where Kairos keeps the persistent directories, such as `etc-systemd.bind`.
-pub(super) const STATE: &str = "usr/local/.state";
+pub(in crate::host) const STATE: &str = "usr/local/.state";
 /// Takes the place of [`DIRECTORY`] once the image is written.
 const NEXT_DIRECTORY: &str = "/usr/local/.kairos/image-files.next";
 const LIST: &str = "list.json";
@@ -62,7 +62,7 @@ const SAVED: &str = "saved";
 /// The files that were taken back, with the same paths as in [`STATE`].
 const REJECTED: &str = "rejected";
 const AGENT: &str = "node-agent";
-pub(super) const HOOK: &str = "95_image_files.yaml";
+pub(in crate::host) const HOOK: &str = "95_image_files.yaml";
 /// Maximum size of the files that are kept for one persistent directory.
 const MAX_BYTES: u64 = 64_000_000;
 /// The size with which a smaller file counts, so that the number of files is bounded too.
