@@ -21,7 +21,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::request::rbac::rule;
+    use crate::cluster::rbac::rule;
 
     /// The chart's ClusterRole for users.
     const USER_ROLE: &str =

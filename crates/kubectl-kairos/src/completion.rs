@@ -18,8 +18,8 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::cli::Cli;
-use crate::client::connection::Connection;
-use crate::client::{find, kubeconfig};
+use crate::cluster::connection::Connection;
+use crate::cluster::{find, kubeconfig};
 use crate::commands::status::OVERVIEW_PERMISSIONS;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::print;

@@ -4,8 +4,17 @@
 //! The controllers do all the work, so interrupting the plugin does not affect an upgrade.
 //!
 //! `cli` parses the command line, `completion` completes it, and each module in `commands`
-//! implements one subcommand. The other directories are layers, and each one uses only those before
-//! it: `output`, `state`, `request`, `render`, `client`, `updater`.
+//! implements one subcommand. The other modules are layers, and each uses only those above it:
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `output`, `files` | the terminal and the user's files |
+//! | `manifest`, `state`, `render` | pure: what to send, what a status means, and how it reads |
+//! | `flags` | the flags that subcommands share |
+//! | `cluster` | requests to the API server |
+//! | `registry` | requests to registries, and the tags that Kairos publishes |
+//! | `follow` | shows the progress and the logs of an operation or a build |
+//! | `updater` | chooses the next image for `upgrade --latest` |
 
 use std::io::ErrorKind;
 use std::process::ExitCode;
@@ -15,13 +24,16 @@ use cli::{Cli, Command};
 use commands::pause::Action;
 
 mod cli;
-mod client;
+mod cluster;
 mod commands;
 mod completion;
+mod files;
 mod flags;
+mod follow;
+mod manifest;
 mod output;
+mod registry;
 mod render;
-mod request;
 mod state;
 #[cfg(test)]
 mod testing;

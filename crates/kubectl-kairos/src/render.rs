@@ -1,6 +1,6 @@
 //! Turns operations, builds and Nodes into lines of text. Pure.
 //!
-//! This module may depend on `state`, `request` and `output::text`.
+//! This module may depend on `state`, `manifest` and `output::text`.
 
 pub(crate) mod overview;
 pub(crate) mod preview;

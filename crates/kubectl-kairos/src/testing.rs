@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-use crate::client::connection::Connection;
+use crate::cluster::connection::Connection;
+use crate::cluster::rbac::Permissions;
 use crate::flags::ConnectionFlags;
-use crate::request::rbac::Permissions;
 use crate::state::artifact::Artifact;
 use crate::state::object::{Object, ObjectKind};
 use crate::state::operation::{Kind, Operation};

@@ -17,15 +17,15 @@ use kairos_host::version::tag::{self, Numbers, Reading};
 use oci_spec::distribution::Reference;
 use serde_json::{Value, json};
 
-use crate::client::connection::Connection;
-use crate::client::find;
-use crate::client::nodes;
-use crate::client::registry::Registry;
+use crate::cluster::connection::Connection;
+use crate::cluster::explain::Conflict;
+use crate::cluster::find;
+use crate::cluster::nodes;
+use crate::cluster::rbac::Permissions;
 use crate::flags::given;
 use crate::output::text::one_line;
+use crate::registry::Registry;
 use crate::render::summary;
-use crate::request::explain::Conflict;
-use crate::request::rbac::Permissions;
 use crate::state::operation::Operation;
 
 use approval::{approved_version, unknown_approval};

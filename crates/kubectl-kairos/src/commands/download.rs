@@ -16,11 +16,11 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use tokio::process::Command;
 
-use crate::client::connection::Connection;
-use crate::client::find;
+use crate::cluster::connection::Connection;
+use crate::cluster::find;
+use crate::cluster::rbac::Permissions;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::{note, print};
-use crate::request::rbac::Permissions;
 use crate::state::artifact::Artifact;
 use crate::state::object::{Object, ObjectKind};
 

@@ -9,15 +9,15 @@ use k8s_openapi::api::core::v1::Node;
 use kairos_host::version::tag::{self, Reading};
 use kube::ResourceExt as _;
 
-use crate::client::connection::Connection;
-use crate::client::nodes;
-use crate::client::registry::Registry;
+use crate::cluster::connection::Connection;
+use crate::cluster::nodes;
+use crate::cluster::rbac::Permissions;
 use crate::flags::{ConnectionFlags, given};
 use crate::output::terminal::{note, print};
 use crate::output::text::table;
+use crate::registry::Registry;
+use crate::registry::tags::{HADRON, PUBLISHER, System};
 use crate::render::summary::abbreviate_names;
-use crate::request::rbac::Permissions;
-use crate::request::tags::{HADRON, PUBLISHER, System};
 use crate::updater::approval::{approved_version, unknown_approval};
 
 /// RBAC permissions of the command.
@@ -172,8 +172,8 @@ pub(crate) async fn run(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::registry::tests::registry;
-    use crate::request::tags::tests::node;
+    use crate::registry::tags::tests::node;
+    use crate::registry::tests::registry;
 
     #[tokio::test]
     async fn search_finds_newest_images_per_system() {

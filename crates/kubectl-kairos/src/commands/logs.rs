@@ -7,15 +7,15 @@ use anyhow::{bail, ensure};
 use futures::channel::mpsc;
 use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _};
 
-use crate::client::connection::Connection;
-use crate::client::find;
-use crate::client::follow::Poller;
-use crate::client::pod_logs::{self, Outcome, Source};
-use crate::client::upgrades;
+use crate::cluster::connection::Connection;
+use crate::cluster::find;
+use crate::cluster::rbac::Permissions;
+use crate::cluster::upgrades;
 use crate::flags::ConnectionFlags;
+use crate::follow::pod_logs::{self, Outcome, Source};
+use crate::follow::poll::Poller;
 use crate::output::terminal::note;
 use crate::render::progress::artifact_changes;
-use crate::request::rbac::Permissions;
 use crate::state::object::{Object, ObjectKind};
 
 /// RBAC permissions of the command.

@@ -5,11 +5,11 @@ use std::process::ExitCode;
 use anyhow::{bail, ensure};
 use serde_json::{Value, json};
 
-use crate::client::find;
-use crate::client::upgrades::{self, Subject};
+use crate::cluster::find;
+use crate::cluster::rbac::Permissions;
+use crate::cluster::upgrades::{self, Subject};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::{note, print};
-use crate::request::rbac::Permissions;
 use crate::state::gitops;
 use crate::state::object::ObjectKind;
 use crate::state::operation::{Kind, Operation};

@@ -21,13 +21,13 @@ use operator_runtime::merge_patch::difference;
 use operator_runtime::untrusted;
 use serde_json::{Value, json};
 
-use crate::client::connection::Connection;
-use crate::client::nodes;
-use crate::client::watch::watch;
+use crate::cluster::connection::Connection;
+use crate::cluster::nodes;
+use crate::cluster::rbac::Permissions;
 use crate::flags::{ConnectionFlags, DryRunFlags};
+use crate::follow::watch::watch;
+use crate::manifest::manifest;
 use crate::output::terminal;
-use crate::request::manifest::manifest;
-use crate::request::rbac::Permissions;
 use crate::state::object::ObjectKind;
 use crate::state::operation::Kind;
 

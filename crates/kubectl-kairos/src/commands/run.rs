@@ -13,19 +13,19 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
-use crate::client::connection::Connection;
-use crate::client::follow::Follower;
-use crate::client::nodes;
-use crate::client::pod_logs;
-use crate::client::upgrades;
-use crate::client::watch::watch;
+use crate::cluster::connection::Connection;
+use crate::cluster::nodes;
+use crate::cluster::rbac::Permissions;
+use crate::cluster::upgrades;
 use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags, object_name};
+use crate::follow::pod_logs;
+use crate::follow::poll::Follower;
+use crate::follow::watch::watch;
+use crate::manifest::manifest;
+use crate::manifest::selector;
 use crate::output::terminal::{note, paragraph};
 use crate::render::progress::Verbosity;
 use crate::render::summary::groups;
-use crate::request::manifest::manifest;
-use crate::request::rbac::Permissions;
-use crate::request::selector;
 use crate::state::object::{ObjectKind, Scope};
 use crate::state::operation::Kind;
 

@@ -7,9 +7,9 @@ use api_types::rollout::{Preview, PreviewBlocker, PreviewGroup};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::{Value, json};
 
+use crate::manifest::manifest;
 use crate::output::text::{Severity, Wrap, wrapped_table};
 use crate::render::summary::abbreviate_names;
-use crate::request::manifest::manifest;
 use crate::state::operation::{Operation, node_message, node_state};
 
 /// Returns the nodes in starting order, the blockers and the warnings.

@@ -11,8 +11,8 @@ use anyhow::Context as _;
 
 use kairos_host::version::tag::{Numbers, plain_version};
 
-use crate::client::registry::{Refusal, Registry};
-use crate::request::tags::PUBLISHER;
+use crate::registry::tags::PUBLISHER;
+use crate::registry::{Refusal, Registry};
 
 const REPOSITORY: &str = "kairos-init";
 /// Maximum number of versions whose digest is compared with that of `latest`.

@@ -11,9 +11,9 @@ use kube::ResourceExt as _;
 use serde_json::Value;
 
 use super::plan::{Offer, Tried};
+use crate::manifest::selector;
+use crate::registry::tags::{HADRON, PUBLISHER, System};
 use crate::render::summary::abbreviate_names;
-use crate::request::selector;
-use crate::request::tags::{HADRON, PUBLISHER, System};
 use crate::state::inventory::kairos_version;
 
 /// The first version of Kairos that is published as Hadron.

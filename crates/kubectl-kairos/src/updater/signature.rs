@@ -17,8 +17,8 @@ use sigstore_verify::trust_root::TrustedRoot;
 use sigstore_verify::types::{Bundle, DerPublicKey, Sha256Hash, SignatureContent};
 use sigstore_verify::{VerificationPolicy, verify};
 
-use crate::client::registry::{SIGNATURE_PREDICATE, referrers_tag};
-use crate::request::tags::PUBLISHER;
+use crate::registry::tags::PUBLISHER;
+use crate::registry::{SIGNATURE_PREDICATE, referrers_tag};
 
 pub(super) use sigstore_verify::trust_root::SIGSTORE_PRODUCTION_TRUSTED_ROOT as PUBLIC_ROOT;
 

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::record::UpdateRecord;
 use super::*;
-use crate::request::tags::tests::node;
+use crate::registry::tags::tests::node;
 use crate::testing::{self, at, operation};
 
 mod signatures;

@@ -21,11 +21,11 @@ use operator_runtime::names::{is_object_name, short_hash};
 use operator_runtime::untrusted::unreadable_reason;
 use serde_json::{Value, json};
 
-use crate::client::connection::{Connection, PATCH_MANAGER};
-use crate::client::find;
+use crate::cluster::connection::{Connection, PATCH_MANAGER};
+use crate::cluster::explain::Conflict;
+use crate::cluster::find;
+use crate::manifest::manifest;
 use crate::output::terminal::note;
-use crate::request::explain::Conflict;
-use crate::request::manifest::manifest;
 use crate::state::object::{ObjectKind, Scope};
 use crate::state::operation::Kind;
 use crate::state::spec::OperationSpec;

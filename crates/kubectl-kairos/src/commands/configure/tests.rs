@@ -7,7 +7,7 @@ use fake_apiserver::{ApiServer, Call, Objects, Reply};
 
 use super::*;
 use crate::cli::{Cli, Command};
-use crate::client::upgrades::Subject;
+use crate::cluster::upgrades::Subject;
 
 const CONFIGS: &str = "/apis/operator.kairos.io/v1alpha1/namespaces/default/nodeconfigs";
 const NODE_OPS: &str = "/apis/operator.kairos.io/v1alpha1/namespaces/default/nodeops";

@@ -10,7 +10,7 @@ use kube::{Api, Resource as _};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::client::connection::Connection;
+use crate::cluster::connection::Connection;
 use crate::output::terminal::note;
 use crate::output::text::one_line;
 use crate::state::artifact::Artifact;
@@ -57,7 +57,7 @@ pub(super) fn manifest(artifact: &Artifact, image: &str) -> anyhow::Result<Value
         },
         "volumeMounts": [{"name": volume.name, "mountPath": MOUNT_PATH, "readOnly": true}],
     });
-    Ok(crate::request::manifest::manifest::<Pod>(json!({
+    Ok(crate::manifest::manifest::<Pod>(json!({
         "metadata": {
             "generateName": DOWNLOAD_POD,
             "ownerReferences": typed.owner_ref(&()).map(|owner| [owner]),

@@ -16,8 +16,8 @@ use api_types::names::{ANNOTATION_REBUILD, ANNOTATION_RETRY};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
-use crate::client::connection::Connection;
-use crate::client::watch::watch;
+use crate::cluster::connection::Connection;
+use crate::follow::watch::watch;
 use crate::output::terminal;
 use crate::state::artifact::Artifact;
 use crate::state::object::ObjectKind;

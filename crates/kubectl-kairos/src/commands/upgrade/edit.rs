@@ -7,9 +7,9 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
+use crate::manifest::selector;
 use crate::output::text::{one_line, plural};
 use crate::render::summary::abbreviate_names;
-use crate::request::selector;
 use crate::state::operation::Operation;
 use crate::state::spec::OperationSpec;
 

@@ -4,12 +4,12 @@ use anyhow::{Context as _, bail, ensure};
 use api_types::ImageReference;
 use k8s_openapi::jiff::Timestamp;
 
-use crate::client::connection::Connection;
-use crate::client::find;
-use crate::client::follow::Poller;
+use crate::cluster::connection::Connection;
+use crate::cluster::find;
+use crate::cluster::rbac::Permissions;
+use crate::follow::poll::Poller;
 use crate::output::terminal::note;
 use crate::render::progress::{artifact_changes, timestamped};
-use crate::request::rbac::Permissions;
 use crate::state::object::{Object, ObjectKind};
 
 /// RBAC permissions that the command needs in addition.

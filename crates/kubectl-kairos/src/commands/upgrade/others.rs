@@ -7,10 +7,10 @@ use kube::api::DynamicObject;
 use serde_json::Value;
 
 use super::UpgradeArguments;
-use crate::client::connection::Connection;
-use crate::client::{find, upgrades};
+use crate::cluster::connection::Connection;
+use crate::cluster::{find, upgrades};
+use crate::manifest::selector;
 use crate::output::text::shell_words;
-use crate::request::selector;
 use crate::state::gitops;
 use crate::state::object::Scope;
 use crate::state::operation::Kind;

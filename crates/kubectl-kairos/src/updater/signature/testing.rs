@@ -9,7 +9,7 @@ use rcgen::{
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::client::registry::SIGNATURE_PREDICATE;
+use crate::registry::SIGNATURE_PREDICATE;
 
 const PAYLOAD_TYPE: &str = "application/vnd.in-toto+json";
 /// The time of every signature, in seconds since 1970.

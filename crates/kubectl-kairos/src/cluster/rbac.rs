@@ -3,7 +3,7 @@
 use k8s_openapi::api::rbac::v1::{ClusterRole, Role};
 use serde_json::{Value, json};
 
-use crate::request::manifest::manifest;
+use crate::manifest::manifest;
 
 /// The RBAC permissions that a subcommand needs.
 #[derive(Clone, Copy, Debug)]

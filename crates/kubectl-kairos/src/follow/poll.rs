@@ -6,8 +6,8 @@ use anyhow::{Context as _, bail};
 use k8s_openapi::jiff::Timestamp;
 use tokio::time::sleep;
 
-use crate::client::connection::Connection;
-use crate::client::find;
+use crate::cluster::connection::Connection;
+use crate::cluster::find;
 use crate::output::terminal::note;
 use crate::render::progress::{Verbosity, changes, missing_status};
 use crate::state::controller::Controller;

@@ -7,12 +7,12 @@ use api_types::nodeopupgrade::UpgradePhase;
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 
-use crate::client::connection::Connection;
-use crate::client::find;
+use crate::cluster::connection::Connection;
+use crate::cluster::explain::{Inaccessible, if_accessible};
+use crate::cluster::find;
+use crate::cluster::rbac::Permissions;
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
-use crate::request::explain::{Inaccessible, if_accessible};
-use crate::request::rbac::Permissions;
 use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::{Kind, Operation};
 use crate::state::spec::OperationSpec;

@@ -15,13 +15,13 @@ use operator_runtime::names::is_object_name;
 use operator_runtime::shutdown;
 use serde_json::Value;
 
-use crate::client::last_read::LastRead;
-use crate::client::{gzip, kubeconfig};
+use crate::cluster::explain::{explain, is_missing_object, may_have_succeeded};
+use crate::cluster::last_read::LastRead;
+use crate::cluster::rbac::Permissions;
+use crate::cluster::{gzip, kubeconfig};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
 use crate::output::text::shell_words;
-use crate::request::explain::{explain, is_missing_object, may_have_succeeded};
-use crate::request::rbac::Permissions;
 use crate::state::object::ObjectKind;
 use crate::state::operation::Operation;
 

@@ -21,7 +21,7 @@ use operator_runtime::untrusted;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::client::connection::Connection;
+use crate::cluster::connection::Connection;
 use crate::state::drift::may_have_drifted;
 use crate::state::operation::Operation;
 

@@ -7,7 +7,7 @@ use docker_credential::{CredentialRetrievalError, DockerCredential, get_credenti
 use operator_runtime::names::truncate;
 
 use super::MAX_ERROR_BYTES;
-use crate::client::files::{is_missing, read_text};
+use crate::files::{is_missing, read_text};
 use crate::output::text::one_line;
 
 /// What a credential helper prints if it has no entry for a registry. Source:

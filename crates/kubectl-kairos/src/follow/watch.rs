@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use k8s_openapi::jiff::Timestamp;
 use tokio::time::timeout;
 
-use crate::client::connection::Connection;
-use crate::client::find;
-use crate::client::follow::{Poll, Poller};
+use crate::cluster::connection::Connection;
+use crate::cluster::find;
+use crate::follow::poll::{Poll, Poller};
 use crate::output::terminal::{self, LiveView, note, print};
 use crate::output::text::Severity;
 use crate::render::progress::{Verbosity, artifact_changes, changes, timestamped};

@@ -10,9 +10,9 @@ use kube::{Api, ResourceExt as _};
 use operator_runtime::names::is_object_name;
 use operator_runtime::untrusted;
 
-use crate::client::connection::Connection;
-use crate::client::nodes;
-use crate::request::explain::{Inaccessible, if_accessible};
+use crate::cluster::connection::Connection;
+use crate::cluster::explain::{Inaccessible, if_accessible};
+use crate::cluster::nodes;
 use crate::state::controller::{Controller, Installation, may_restart_controllers};
 use crate::state::inventory::Inventory;
 use crate::state::object::{Object, ObjectKind, Scope};

@@ -8,7 +8,7 @@ use anyhow::anyhow;
 use kube::core::Status;
 use operator_runtime::client::{ApiError, ErrorKind};
 
-use crate::request::rbac::Permissions;
+use crate::cluster::rbac::Permissions;
 
 /// A resource is forbidden or not installed. Other resources may still be accessible.
 #[derive(Debug, thiserror::Error)]

@@ -1,5 +1,7 @@
 //! Builds manifests as users would write them, without default values. Pure.
 
+pub(crate) mod selector;
+
 use kube::Resource;
 use serde_json::{Value, json};
 

@@ -52,8 +52,8 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::client::connection::Connection;
-    use crate::client::nodes;
+    use crate::cluster::connection::Connection;
+    use crate::cluster::nodes;
     use crate::testing::PERMISSIONS;
 
     /// Returns a Node whose size comes from its images, which most nodes share.

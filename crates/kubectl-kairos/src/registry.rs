@@ -3,6 +3,7 @@
 mod attachments;
 mod login;
 mod session;
+pub(crate) mod tags;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,11 +14,10 @@ use oci_spec::distribution::Reference;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
-use crate::request::tags::PUBLISHER;
-
 pub(crate) use attachments::{SIGNATURE_PREDICATE, referrers_tag};
 pub(crate) use session::Refusal;
 use session::Session;
+use tags::PUBLISHER;
 
 /// Number of tags to request per page. Registries may return fewer; quay.io returns 100.
 const PAGE_SIZE: usize = 1000;

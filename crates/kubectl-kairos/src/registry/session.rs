@@ -20,8 +20,8 @@ use tokio::time::timeout;
 
 use super::MAX_ERROR_BYTES;
 use super::login::Login;
-use crate::client::connection::USER_AGENT;
-use crate::client::files::read_text;
+use crate::cluster::connection::USER_AGENT;
+use crate::files::read_text;
 use crate::output::text::one_line;
 
 /// Timeout of one request, including authentication.

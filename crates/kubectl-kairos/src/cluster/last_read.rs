@@ -53,8 +53,8 @@ mod tests {
     use serde_json::{Map, json};
 
     use super::*;
-    use crate::client::connection::Connection;
-    use crate::client::find;
+    use crate::cluster::connection::Connection;
+    use crate::cluster::find;
     use crate::state::object::ObjectKind;
     use crate::state::operation::Kind;
     use crate::testing::PERMISSIONS;

@@ -12,7 +12,7 @@ use kube::Config;
 use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use serde_json::{Value, json};
 
-use crate::client::files::{is_missing, read_text};
+use crate::files::{is_missing, read_text};
 use crate::flags::{ConnectionFlags, given};
 
 /// The fields with paths, which are relative to their kubeconfig.

@@ -14,8 +14,8 @@ use operator_runtime::names::cut_with_hash;
 use operator_runtime::untrusted;
 use tokio::time::sleep;
 
-use crate::client::connection::Connection;
-use crate::client::find;
+use crate::cluster::connection::Connection;
+use crate::cluster::find;
 use crate::output::terminal::{note, print};
 use crate::state::artifact::Artifact;
 use crate::state::object::{Object, ObjectKind};
