@@ -1,7 +1,10 @@
-//! What a NodeOp is for. Pure.
+//! What a NodeOp is for, and what follows from that. Pure.
+
+use kube::ResourceExt as _;
 
 use crate::agent::node_config::is_node_config_command;
-use crate::nodeop::NodeOp;
+use crate::names::{ANNOTATION_DRAIN_DEFAULTS, VALUE_UPGRADE};
+use crate::nodeop::{DrainOptions, NodeOp};
 use crate::nodeopupgrade::upgrade_name;
 use crate::rollback::is_rollback_command;
 
@@ -44,6 +47,23 @@ impl NodeOp {
             Some(_) if self.spec.reboot_on_success => Purpose::Install,
             Some(_) => Purpose::Recovery,
         }
+    }
+
+    /// Returns the options with which the NodeOp drains. `delete_empty_dir_data` stays `None` only
+    /// if the controller decides for each Pod, as it does in an upgrade.
+    pub fn drain_options(&self) -> DrainOptions {
+        let mut options = self.spec.drain_options.clone().unwrap_or_default();
+        let purpose = self.purpose();
+        let defaults = self.annotations().get(ANNOTATION_DRAIN_DEFAULTS);
+        let drains_like_upgrade = purpose.is_part_of_upgrade()
+            || purpose.is_rollback()
+            || purpose == Purpose::NodeConfig
+            || defaults.is_some_and(|defaults| defaults == VALUE_UPGRADE);
+        // Without a reboot, no Pod can restart in place.
+        if !drains_like_upgrade || !self.spec.reboot_on_success {
+            options.delete_empty_dir_data.get_or_insert(false);
+        }
+        options
     }
 }
 

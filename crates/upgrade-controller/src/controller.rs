@@ -23,7 +23,7 @@ use crate::context::{Context, WatchedNodeOp};
 use crate::metrics::Metrics;
 use crate::metrics::upgrades::GAUGES;
 use crate::node_config::{self, ConfigSeries, WatchedConfig};
-use crate::pacing::{Pacing, paced};
+use crate::pacing::Pacing;
 use crate::reconcile::reconcile;
 use crate::summaries::{Summaries, WatchedUpgrade};
 
@@ -103,7 +103,7 @@ async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()>
             async move {
                 // Boxed, because the future is large.
                 let reconcile = Box::pin(reconcile(&upgrade, &context));
-                paced(&context, &upgrade.metadata, reconcile).await
+                context.paced(&upgrade.metadata, reconcile).await
             }
         },
     );
@@ -116,7 +116,7 @@ async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()>
             let context = Arc::clone(&context);
             async move {
                 let reconcile = Box::pin(node_config::reconcile(&config, &context));
-                paced(&context, &config.metadata, reconcile).await
+                context.paced(&config.metadata, reconcile).await
             }
         },
     );

@@ -18,8 +18,6 @@ use operator_runtime::reconcile::Next;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::context::Context;
-
 const QUIET_PER_ENTRY: Duration = Duration::from_millis(40);
 /// Number of entries that add no quiet period.
 const FREE_ENTRIES: usize = 10;
@@ -47,55 +45,48 @@ impl Pacing {
         let most = all.entry(uid(owner)).or_default();
         *most = entries.max(*most);
     }
-}
 
-/// Runs the reconcile of an owner, or postpones it to the end of its quiet period.
-pub(crate) async fn paced(
-    context: &Context,
-    owner: &ObjectMeta,
-    reconcile: impl Future<Output = Result<Next>>,
-) -> Result<Next> {
-    let pacing = &context.pacing;
-    let uid = uid(owner);
-    let upgrades = context.upgrades.state();
-    let node_ops = context.node_ops.state();
-    // Lazy, because most owners are small and never need it.
-    let edits = || {
-        let upgrades = upgrades.iter().map(|upgrade| &upgrade.metadata);
-        let node_ops = node_ops.iter().map(|node_op| &node_op.metadata);
-        hash_edits(upgrades.chain(node_ops).chain([owner]))
-    };
-    let period = pacing.periods.lock().get(&uid).copied();
-    if let Some(period) = period
-        && Instant::now() < period.end
-        && period.edits == edits()
-    {
-        return Ok(Next::After(period.end - Instant::now()));
-    }
-    let next = reconcile.await;
-    let entries = pacing.entries.lock().remove(&uid).unwrap_or_default();
-    let entries = u32::try_from(entries.saturating_sub(FREE_ENTRIES)).unwrap_or(u32::MAX);
-    let quiet = MAX_QUIET.min(QUIET_PER_ENTRY.saturating_mul(entries));
-    let quiet = match next {
-        Ok(Next::OnChange) => quiet,
-        Ok(Next::After(delay)) => quiet.min(delay),
-        Err(_) => Duration::ZERO,
-    };
-    let now = Instant::now();
-    let mut periods = pacing.periods.lock();
-    periods.retain(|other, period| *other != uid && now < period.end);
-    if !quiet.is_zero() {
-        let period = QuietPeriod {
-            end: now + quiet,
-            edits: edits(),
+    /// Runs the reconcile of an owner, or postpones it to the end of its quiet period. `edits`
+    /// returns [`hash_edits`] for everything whose change ends that period.
+    pub(crate) async fn run(
+        &self,
+        owner: &ObjectMeta,
+        edits: impl Fn() -> u64,
+        reconcile: impl Future<Output = Result<Next>>,
+    ) -> Result<Next> {
+        let uid = uid(owner);
+        let period = self.periods.lock().get(&uid).copied();
+        if let Some(period) = period
+            && Instant::now() < period.end
+            && period.edits == edits()
+        {
+            return Ok(Next::After(period.end - Instant::now()));
+        }
+        let next = reconcile.await;
+        let entries = self.entries.lock().remove(&uid).unwrap_or_default();
+        let entries = u32::try_from(entries.saturating_sub(FREE_ENTRIES)).unwrap_or(u32::MAX);
+        let quiet = MAX_QUIET.min(QUIET_PER_ENTRY.saturating_mul(entries));
+        let quiet = match next {
+            Ok(Next::OnChange) => quiet,
+            Ok(Next::After(delay)) => quiet.min(delay),
+            Err(_) => Duration::ZERO,
         };
-        periods.insert(uid, period);
+        let now = Instant::now();
+        let mut periods = self.periods.lock();
+        periods.retain(|other, period| *other != uid && now < period.end);
+        if !quiet.is_zero() {
+            let period = QuietPeriod {
+                end: now + quiet,
+                edits: edits(),
+            };
+            periods.insert(uid, period);
+        }
+        next
     }
-    next
 }
 
 /// Returns a hash that changes with every change of these objects, except for status updates.
-fn hash_edits<'a>(objects: impl Iterator<Item = &'a ObjectMeta>) -> u64 {
+pub(crate) fn hash_edits<'a>(objects: impl Iterator<Item = &'a ObjectMeta>) -> u64 {
     objects
         .map(|object| {
             BuildHasherDefault::<DefaultHasher>::new().hash_one((

@@ -1,12 +1,7 @@
 //! Drain options of a NodeOp: the options of `kubectl drain`, named as in the Go operator.
 
-use kube::ResourceExt as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use super::NodeOp;
-use crate::Purpose;
-use crate::names::{ANNOTATION_DRAIN_DEFAULTS, VALUE_UPGRADE};
 
 /// Options for evicting Pods from a node. Evictions respect PodDisruptionBudgets. If these options
 /// forbid evicting a Pod, the node fails before anything is changed, unless it reboots
@@ -56,24 +51,5 @@ impl Default for DrainOptions {
             delete_empty_dir_data: None,
             timeout_seconds: 3600,
         }
-    }
-}
-
-impl NodeOp {
-    /// Returns the options with which the NodeOp drains. `delete_empty_dir_data` stays `None` only
-    /// if the controller decides for each Pod, as it does in an upgrade.
-    pub fn drain_options(&self) -> DrainOptions {
-        let mut options = self.spec.drain_options.clone().unwrap_or_default();
-        let purpose = self.purpose();
-        let defaults = self.annotations().get(ANNOTATION_DRAIN_DEFAULTS);
-        let drains_like_upgrade = purpose.is_part_of_upgrade()
-            || purpose.is_rollback()
-            || purpose == Purpose::NodeConfig
-            || defaults.is_some_and(|defaults| defaults == VALUE_UPGRADE);
-        // Without a reboot, no Pod can restart in place.
-        if !drains_like_upgrade || !self.spec.reboot_on_success {
-            options.delete_empty_dir_data.get_or_insert(false);
-        }
-        options
     }
 }

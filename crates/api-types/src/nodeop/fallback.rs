@@ -7,8 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::NodeStatus;
-use crate::agent::{IMAGE_FILES_DIRECTORY, UpgradeCode, code_of};
+use crate::agent::IMAGE_FILES_DIRECTORY;
 use crate::names::ANNOTATION_PENDING_VERIFICATION;
 
 /// The automatic fallback of a node whose new image was not verified.
@@ -95,23 +94,5 @@ impl NodeFallback {
             ),
             (FallbackPhase::Cancelled, _) => "The node no longer falls back by itself.".to_owned(),
         }
-    }
-}
-
-impl NodeStatus {
-    /// Like [`NodeFallback::describe`], with what the cause of the failure adds. Returns `None` if
-    /// the node has no fallback.
-    pub fn describe_fallback(&self, node: &str) -> Option<String> {
-        let fallback = self.fallback.as_ref()?;
-        let lacks_gateway =
-            self.report.as_deref().and_then(code_of) == Some(UpgradeCode::NoNetwork);
-        // Without its gateway, the watchdog falls back even if the annotation is gone.
-        let condition = if lacks_gateway && fallback.phase != FallbackPhase::Completed {
-            " That applies only once a gateway answers. Until then, only \
-             `rm /oem/95_rollback_watchdog.yaml` on the node keeps the new image."
-        } else {
-            ""
-        };
-        Some(format!("{}{condition}", fallback.describe(node)))
     }
 }

@@ -582,6 +582,22 @@ pub struct Soak {
 }
 
 impl NodeStatus {
+    /// Like [`NodeFallback::describe`], with what the cause of the failure adds. Returns `None` if
+    /// the node has no fallback.
+    pub fn describe_fallback(&self, node: &str) -> Option<String> {
+        let fallback = self.fallback.as_ref()?;
+        let lacks_gateway =
+            self.report.as_deref().and_then(code_of) == Some(UpgradeCode::NoNetwork);
+        // Without its gateway, the watchdog falls back even if the annotation is gone.
+        let condition = if lacks_gateway && fallback.phase != FallbackPhase::Completed {
+            " That applies only once a gateway answers. Until then, only \
+             `rm /oem/95_rollback_watchdog.yaml` on the node keeps the new image."
+        } else {
+            ""
+        };
+        Some(format!("{}{condition}", fallback.describe(node)))
+    }
+
     /// Returns `true` if the node has a result.
     pub fn is_finished(&self) -> bool {
         self.phase.is_terminal()

@@ -11,7 +11,7 @@ use super::*;
 use crate::metrics::Metrics;
 use crate::node_config::{self, ConfigSeries, WatchedConfig};
 use crate::objects::BuildSettings;
-use crate::pacing::{Pacing, paced};
+use crate::pacing::Pacing;
 use crate::summaries::Summaries;
 use crate::testing::{at, upgrade};
 
@@ -174,7 +174,7 @@ async fn only_progress_of_large_node_op_waits() {
         let before = fixture.server.requests().len();
         let context = &fixture.context;
         let run = Box::pin(reconcile(watched, context));
-        let next = paced(context, &watched.metadata, run).await.unwrap();
+        let next = context.paced(&watched.metadata, run).await.unwrap();
         (fixture.server.requests().len() == before).then_some(next)
     };
     let mut watched = watched(&upgrade);
