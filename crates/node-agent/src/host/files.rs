@@ -31,16 +31,26 @@ pub(crate) fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
 
 fn write_with_mode(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let unfinished = path.with_added_extension("new");
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true).mode(mode);
+    replace_by(path, &unfinished, &options, |file| file.write_all(content))
+}
+
+/// Opens the file `unfinished`, lets `write_content` complete it, and renames it to `path`.
+pub(crate) fn replace_by(
+    path: &Path,
+    unfinished: &Path,
+    options: &OpenOptions,
+    write_content: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<()> {
     let write = || {
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(mode);
-        let mut file = options.open(&unfinished)?;
-        file.write_all(content)?;
+        let mut file = options.open(unfinished)?;
+        write_content(&mut file)?;
         file.sync_all()?;
-        fs::rename(&unfinished, path)
+        fs::rename(unfinished, path)
     };
     // Otherwise, the part that has fitted would keep the partition full.
-    write().inspect_err(|_| drop(fs::remove_file(&unfinished)))
+    write().inspect_err(|_| drop(fs::remove_file(unfinished)))
 }
 
 /// Returns `None` if the file is missing. Fails if it exists, but cannot be read or parsed.

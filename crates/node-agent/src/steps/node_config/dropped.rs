@@ -26,7 +26,7 @@ use kairos_host::root::HostRoot;
 
 use super::short_hash;
 use crate::host::cloud_config::declared::{ORIGINALS, all_steps, authorized_keys, is_persistent};
-use crate::host::files::{remove_file, unless_missing};
+use crate::host::files::{remove_file, replace_by, unless_missing};
 
 /// The files to which yip writes time settings, in its present and in earlier versions.
 const TIME_FILES: [&str; 2] = [
@@ -386,20 +386,13 @@ fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 fn replace(path: &Path, mut content: impl Read, like: &Metadata) -> io::Result<()> {
     let unfinished = path.with_added_extension("node-config");
     unless_missing(fs::remove_file(&unfinished))?;
-    let mut write = || {
-        // A user may own the directory, so the new file must not be a symlink of theirs.
-        let mut options = OpenOptions::new();
-        let mut file = options
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&unfinished)?;
-        io::copy(&mut content, &mut file)?;
+    // A user may own the directory, so the new file must not be a symlink of theirs.
+    let mut options = OpenOptions::new();
+    options.write(true).create_new(true).mode(0o600);
+    replace_by(path, &unfinished, &options, |file| {
+        io::copy(&mut content, file)?;
         fchown(&file, Some(like.uid()), Some(like.gid()))?;
         file.set_permissions(like.permissions())?;
-        file.set_modified(like.modified()?)?;
-        file.sync_all()?;
-        fs::rename(&unfinished, path)
-    };
-    write().inspect_err(|_| drop(fs::remove_file(&unfinished)))
+        file.set_modified(like.modified()?)
+    })
 }
