@@ -97,8 +97,7 @@ fn upgrade_installs_watchdog_cloud_config() {
     let id = |slot: &str| {
         let image = fs::read(node.path(&format!("{STATE}/cOS/{slot}.img"))).unwrap();
         let hash = ring::digest::digest(&ring::digest::SHA256, &image[1128..1144]);
-        let bytes = hash.as_ref().iter().map(|byte| format!("{byte:02x}"));
-        bytes.collect::<Vec<_>>().concat()
+        hex::encode(hash)
     };
     let expected = json!({
         "change": {"image": {

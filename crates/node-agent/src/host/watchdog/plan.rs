@@ -109,7 +109,7 @@ impl Loader {
 
 /// Returns what a plan calls an image. The ID of a UKI has 8 KiB, so this is a hash.
 pub(crate) fn image_name(id: &ImageId) -> String {
-    ImageId(digest(&SHA256, &id.0).as_ref().to_vec()).to_string()
+    hex::encode(digest(&SHA256, &id.0))
 }
 
 /// How long the watchdog waits, in seconds.

@@ -357,15 +357,10 @@ fn check_space(target: &Target<'_>, running: &RunningSystem, new: &NewSystem) ->
 fn digest_config(systems: [(&str, Option<&str>); 2]) -> String {
     let [new, running] = systems.map(|(policy, digest)| {
         let hash = ring::digest::digest(&SHA256, policy.as_bytes());
-        let bytes: Vec<String> = hash
-            .as_ref()
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
         let digest = digest.filter(|digest| digest::is_digest(digest));
         format!(
             "{}*) echo {} ;;",
-            bytes.concat(),
+            hex::encode(hash),
             digest.unwrap_or_default()
         )
     });
