@@ -8,6 +8,7 @@ use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::names::is_object_name;
 use serde_json::{Value, json};
 
+use crate::manifest::{remove_nulls, selector};
 use crate::output::terminal;
 
 /// Timeout of one request, unless a flag sets another.
@@ -117,6 +118,36 @@ impl RolloutFlags {
     /// Returns the value of `spec.concurrency`.
     pub(crate) fn concurrency(&self) -> Option<&Concurrency> {
         self.concurrency.as_ref()
+    }
+
+    /// Returns the fields of a spec that these flags and `others` set.
+    pub(crate) fn with_fields(&self, mut others: Value) -> anyhow::Result<Value> {
+        others["nodeSelector"] = json!(self.selector.as_deref().map(selector::parse).transpose()?);
+        others["concurrency"] = json!(self.concurrency);
+        others["stopOnFailure"] = json!(self.stop_on_failure);
+        remove_nulls(&mut others);
+        Ok(others)
+    }
+}
+
+/// [`RolloutFlags`] for an object that may exist already, and keeps what no flag changes.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct RolloutEditFlags {
+    #[command(flatten)]
+    pub set: RolloutFlags,
+    /// Remove the selector, so that all nodes are selected.
+    #[arg(long, conflicts_with = "selector")]
+    all: bool,
+}
+
+impl RolloutEditFlags {
+    /// Like [`RolloutFlags::with_fields`]. A null value removes its field.
+    pub(crate) fn with_fields(&self, others: Value) -> anyhow::Result<Value> {
+        let mut fields = self.set.with_fields(others)?;
+        if self.all {
+            fields["nodeSelector"] = Value::Null;
+        }
+        Ok(fields)
     }
 }
 

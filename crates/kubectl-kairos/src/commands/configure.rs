@@ -22,11 +22,10 @@ use crate::cluster::rbac::Permissions;
 use crate::cluster::{find, upgrades};
 use crate::commands::upgrade::edit;
 use crate::files;
-use crate::flags::{ConnectionFlags, DryRunFlags, RolloutFlags, name_of_at_most};
+use crate::flags::{ConnectionFlags, DryRunFlags, RolloutEditFlags, name_of_at_most};
 use crate::follow::poll::Follower;
 use crate::follow::watch::watch;
-use crate::manifest::selector;
-use crate::manifest::{manifest, remove_nulls};
+use crate::manifest::{manifest, selector};
 use crate::output::terminal::{note, print};
 use crate::render::progress::Verbosity;
 use crate::state::gitops;
@@ -65,10 +64,7 @@ pub(crate) struct ConfigureArguments {
     dry_run: DryRunFlags,
     // A heading applies to the flags that follow it.
     #[command(flatten, next_help_heading = "Rollout")]
-    rollout: RolloutFlags,
-    /// Remove the selector of the NodeConfig, so that it selects all nodes.
-    #[arg(long, conflicts_with = "selector")]
-    all: bool,
+    rollout: RolloutEditFlags,
 }
 
 fn config_name(text: &str) -> anyhow::Result<String> {
@@ -96,17 +92,9 @@ fn requested_fields(
     arguments: &ConfigureArguments,
     secret: &ConfigSecret<'_>,
 ) -> anyhow::Result<Value> {
-    let mut fields = json!({
-        "cloudConfigRef": {"name": secret.name()},
-        "nodeSelector": arguments.rollout.selector.as_deref().map(selector::parse).transpose()?,
-        "concurrency": arguments.rollout.concurrency(),
-        "stopOnFailure": arguments.rollout.stop_on_failure,
-    });
-    remove_nulls(&mut fields);
+    let source = json!({"cloudConfigRef": {"name": secret.name()}});
+    let mut fields = arguments.rollout.with_fields(source)?;
     fields["cloudConfig"] = Value::Null;
-    if arguments.all {
-        fields["nodeSelector"] = Value::Null;
-    }
     Ok(fields)
 }
 

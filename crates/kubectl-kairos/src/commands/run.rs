@@ -21,8 +21,7 @@ use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags, object
 use crate::follow::pod_logs;
 use crate::follow::poll::Follower;
 use crate::follow::watch::watch;
-use crate::manifest::manifest;
-use crate::manifest::selector;
+use crate::manifest::{manifest, selector};
 use crate::output::terminal::{note, paragraph};
 use crate::render::progress::Verbosity;
 use crate::render::summary::groups;
@@ -115,15 +114,12 @@ pub(crate) fn node_op(arguments: &RunArguments, namespace: Option<&str>) -> anyh
         command.splice(0..0, ["chroot", HOST]);
     }
     let command: Vec<String> = command.into_iter().map(escape_for_kubelet).collect();
-    let mut spec = json!({
+    let mut spec = arguments.rollout.with_fields(json!({
         "command": command,
-        "nodeSelector": arguments.rollout.selector.as_deref().map(selector::parse).transpose()?,
         "image": arguments.image,
         "imagePullSecrets": arguments.pull.secrets(),
-        "concurrency": arguments.rollout.concurrency(),
-        "stopOnFailure": arguments.rollout.stop_on_failure,
         "backoffLimit": arguments.retries,
-    });
+    }))?;
     if arguments.reboot || outage == Some(Outage::Service) {
         // After a node has stayed down, the next one would too.
         spec["stopOnFailure"] = json!(arguments.rollout.stop_on_failure.unwrap_or(true));

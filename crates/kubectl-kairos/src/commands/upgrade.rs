@@ -28,11 +28,10 @@ use crate::cluster::nodes;
 use crate::cluster::rbac::Permissions;
 use crate::cluster::upgrades::PREVIEW_PREFIX;
 use crate::commands::retry;
-use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutFlags, object_name};
+use crate::flags::{ConnectionFlags, DryRunFlags, PullFlags, RolloutEditFlags, object_name};
 use crate::follow::poll::Follower;
 use crate::follow::watch::watch;
-use crate::manifest::selector;
-use crate::manifest::{manifest, remove_nulls};
+use crate::manifest::manifest;
 use crate::output::terminal;
 use crate::output::text::{duration, shell_words};
 use crate::render::preview;
@@ -104,15 +103,12 @@ pub(crate) struct UpgradeArguments {
     dry_run: DryRunFlags,
     // A heading applies to the flags that follow it.
     #[command(flatten, next_help_heading = "Rollout")]
-    rollout: RolloutFlags,
+    rollout: RolloutEditFlags,
     /// With =false, failed nodes keep the image. By default, an upgrade that stops at its first
     /// failure rolls them back. Without a value, also rolls back an earlier failure.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     rollback_on_failure: Option<bool>,
-    /// Remove the selector of the upgrade, so that it selects all nodes.
-    #[arg(long, conflicts_with = "selector")]
-    all: bool,
     /// Also upgrade matching nodes that join later, for as long as the upgrade exists.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
@@ -183,23 +179,15 @@ fn overridable_check(code: &str) -> serde_json::Result<OverridableCheck> {
 
 /// Returns the fields of the spec that the arguments set. A null value removes the field.
 fn requested_fields(arguments: &UpgradeArguments) -> anyhow::Result<Value> {
-    let mut fields = json!({
+    arguments.rollout.with_fields(json!({
         "image": arguments.image,
         "imagePullSecrets": arguments.pull.secrets(),
-        "nodeSelector": arguments.rollout.selector.as_deref().map(selector::parse).transpose()?,
-        "concurrency": arguments.rollout.concurrency(),
-        "stopOnFailure": arguments.rollout.stop_on_failure,
         "rollbackOnFailure": arguments.rollback_on_failure,
         "upgradeRecovery": arguments.recovery,
         "includeNewNodes": arguments.include_new_nodes,
         "force": arguments.force.then_some(true),
         "allow": (!arguments.allow.is_empty()).then_some(&arguments.allow),
-    });
-    remove_nulls(&mut fields);
-    if arguments.all {
-        fields["nodeSelector"] = Value::Null;
-    }
-    Ok(fields)
+    }))
 }
 
 /// Returns a new NodeOpUpgrade with this spec, as users would write it.

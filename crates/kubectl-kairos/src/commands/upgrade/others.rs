@@ -86,7 +86,7 @@ async fn advice(
         words.extend(["--artifact-namespace", artifact_namespace]);
     }
     // Without these flags, the command would upgrade nodes that the user has not asked for.
-    if let Some(selector) = &arguments.rollout.selector {
+    if let Some(selector) = &arguments.rollout.set.selector {
         words.extend(["--selector", selector]);
     }
     if arguments.preview {
@@ -97,7 +97,7 @@ async fn advice(
     }
     words.extend(arguments.latest.registry_args());
     let command = connection.command(&shell_words(words));
-    let caveat = match arguments.rollout.selector {
+    let caveat = match arguments.rollout.set.selector {
         Some(_) if !arguments.preview => " It then keeps that selector for later images.",
         _ => "",
     };
