@@ -11,10 +11,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::Resource;
+use kube::api::{DynamicObject, GetParams, Request};
+use kube::{Api, Resource};
 use parking_lot::Mutex;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+
+use crate::untrusted;
 
 /// Smaller objects get no copy. Their metadata is a large part of them, so a second request after
 /// each change would cost more than the copy saves.
@@ -30,11 +34,16 @@ pub(crate) struct Metadata {
 
 /// Identifies an object by its path.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Key(String);
+pub struct Key(String);
 
 impl Key {
     pub(crate) fn new<K: Resource<DynamicType = ()>>(namespace: &str, name: &str) -> Self {
         Self(format!("{}/{name}", K::url_path(&(), Some(namespace))))
+    }
+
+    /// Returns the key of the object with this name.
+    pub fn in_api(api: &Api<DynamicObject>, name: &str) -> Self {
+        Self(format!("{}/{name}", api.resource_url()))
     }
 }
 
@@ -55,26 +64,71 @@ impl Snapshot {
     }
 }
 
-/// The copies of one process, oldest first. Clones share them.
-#[derive(Clone, Default)]
-pub(crate) struct Copies(Arc<Mutex<VecDeque<Arc<Snapshot>>>>);
+/// The copies of one process. Clones share them.
+#[derive(Clone)]
+pub struct Copies {
+    oldest_first: Arc<Mutex<VecDeque<Arc<Snapshot>>>>,
+    min_bytes: usize,
+}
+
+impl Default for Copies {
+    fn default() -> Self {
+        Self::with_minimum(MIN_BYTES)
+    }
+}
 
 impl Copies {
+    /// Returns a store that keeps no copy of an object with fewer bytes.
+    pub fn with_minimum(min_bytes: usize) -> Self {
+        Self {
+            oldest_first: Arc::default(),
+            min_bytes,
+        }
+    }
+
+    /// Returns the copy of an object if the API server still has that version, and otherwise drops
+    /// the copy. Without a copy, this sends no request.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the request for the metadata fails, as it does for an object that is gone.
+    pub async fn current<T: DeserializeOwned>(
+        &self,
+        api: &Api<DynamicObject>,
+        name: &str,
+    ) -> kube::Result<Option<T>> {
+        let key = Key::in_api(api, name);
+        let Some(copy) = self.get(&key) else {
+            return Ok(None);
+        };
+        let get = Request::new(api.resource_url()).get_metadata(name, &GetParams::default());
+        let live: Metadata = untrusted::request(&api.clone().into_client(), get).await?;
+        if !copy.matches(&live.metadata) {
+            self.forget(&key);
+            return Ok(None);
+        }
+        Ok(serde_json::from_str(&copy.json).ok())
+    }
+
     pub(crate) fn get(&self, key: &Key) -> Option<Arc<Snapshot>> {
-        self.0.lock().iter().find(|copy| copy.key == *key).cloned()
+        self.oldest_first
+            .lock()
+            .iter()
+            .find(|copy| copy.key == *key)
+            .cloned()
     }
 
     pub(crate) fn forget(&self, key: &Key) {
-        self.0.lock().retain(|copy| copy.key != *key);
+        self.oldest_first.lock().retain(|copy| copy.key != *key);
     }
 
     /// Replaces the copy of an object, and drops the oldest copies if they take too much memory.
-    pub(crate) fn keep(&self, key: Key, object: &Value) {
+    pub fn keep(&self, key: Key, object: &Value) {
         let mut json = object.to_string();
         let field = |name: &str| object["metadata"][name].as_str().map(str::to_owned);
-        let mut copies = self.0.lock();
+        let mut copies = self.oldest_first.lock();
         copies.retain(|copy| copy.key != key);
-        if json.len() >= MIN_BYTES
+        if json.len() >= self.min_bytes
             && let Some(uid) = field("uid")
             && let Some(resource_version) = field("resourceVersion")
         {

@@ -30,7 +30,7 @@ pub mod args;
 pub mod backoff;
 pub mod client;
 pub mod conditions;
-mod copies;
+pub mod copies;
 mod events;
 mod lease;
 mod logging;

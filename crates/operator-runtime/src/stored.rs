@@ -5,13 +5,13 @@
 //! For built-in kinds, see [`untrusted`].
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
-use kube::api::{ApiResource, DynamicObject, GetParams, Patch, PatchParams, Request};
+use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, Request};
 use kube::{Api, Resource, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::api::{self, ErrorKind, Namespaced, Requests, unless_changed};
 use crate::conditions;
-use crate::copies::{Key, Metadata};
+use crate::copies::Key;
 use crate::names::{short_hash, truncate};
 use crate::report::Report;
 use crate::text::one_line;
@@ -61,17 +61,11 @@ pub async fn read<K: Namespaced>(
     let key = Key::new::<K>(namespace, name);
     let action = format!("get {} {namespace}/{name}", K::kind(&()).to_lowercase());
     let api = objects::<K>(requests, namespace);
-    if let Some(copy) = requests.copies.get(&key) {
-        let get = Request::new(api.resource_url()).get_metadata(name, &GetParams::default());
-        let request = untrusted::request::<Metadata>(&requests.clients.api, get);
-        if let Some(live) = unless_changed(requests.read(&action, request).await)?
-            && copy.matches(&live.metadata)
-            && let Ok(object) = serde_json::from_str(&copy.json)
-        {
-            return Ok(Some(Stored::Readable(object)));
-        }
-        requests.copies.forget(&key);
+    let copy = requests.read(&action, requests.copies.current(&api, name));
+    if let Some(object) = unless_changed(copy.await)?.flatten() {
+        return Ok(Some(Stored::Readable(object)));
     }
+    requests.copies.forget(&key);
     let Some(object) = requests.read(&action, untrusted::get(&api, name)).await? else {
         return Ok(None);
     };

@@ -11,12 +11,13 @@ use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, Po
 use kube::config::ExecConfig;
 use kube::{Api, Client, Config, Error, Resource, ResourceExt as _};
 use operator_runtime::client::{Clients, deadline, ignore_proxy_of_environment};
+use operator_runtime::copies::Copies;
 use operator_runtime::names::is_object_name;
 use operator_runtime::shutdown;
 use serde_json::Value;
 
 use crate::cluster::explain::{explain, is_missing_object, may_have_succeeded};
-use crate::cluster::last_read::LastRead;
+use crate::cluster::last_read;
 use crate::cluster::rbac::Permissions;
 use crate::cluster::{gzip, kubeconfig};
 use crate::flags::ConnectionFlags;
@@ -43,7 +44,7 @@ pub(crate) struct Connection {
     namespace: String,
     permissions: Permissions,
     flags: ConnectionFlags,
-    last_read: LastRead,
+    copies: Copies,
 }
 
 impl Connection {
@@ -120,7 +121,7 @@ impl Connection {
             clients: Clients::from_config(config)?,
             permissions,
             flags: flags.clone(),
-            last_read: LastRead::default(),
+            copies: Copies::with_minimum(0),
         })
     }
 
@@ -137,7 +138,7 @@ impl Connection {
             namespace: "default".to_owned(),
             permissions,
             flags: ConnectionFlags::default(),
-            last_read: LastRead::default(),
+            copies: Copies::with_minimum(0),
         }
     }
 
@@ -201,7 +202,7 @@ impl Connection {
     ) -> anyhow::Result<Option<DynamicObject>> {
         let api = self.dynamic(&kind.api_resource());
         let what = format!("get {}/{name}", kind.resource());
-        self.call_if_exists(what, self.last_read.get(&api, name))
+        self.call_if_exists(what, last_read::get(&self.copies, &api, name))
             .await
     }
 

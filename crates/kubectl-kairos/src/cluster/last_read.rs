@@ -1,58 +1,39 @@
 //! Spares the transfer of a large operation that has not changed since it was last read. The plugin
 //! polls every second, but the status of an upgrade of 1,000 nodes changes a few times a minute.
 
-use std::sync::Arc;
-
 use kube::Api;
-use kube::api::{DynamicObject, GetParams, Request};
+use kube::api::DynamicObject;
+use operator_runtime::copies::{Copies, Key};
 use operator_runtime::untrusted;
-use tokio::sync::Mutex;
+use serde_json::json;
 
 /// An operation with fewer entries is not much larger than its metadata.
 const MIN_ENTRIES: usize = 50;
 
-/// The last large operation that was read, with its path. Clones share it.
-#[derive(Clone, Default)]
-pub(super) struct LastRead(Arc<Mutex<Option<(String, DynamicObject)>>>);
-
-impl LastRead {
-    /// Returns the object as the API server has it now.
-    pub(super) async fn get(
-        &self,
-        api: &Api<DynamicObject>,
-        name: &str,
-    ) -> kube::Result<DynamicObject> {
-        let path = format!("{}/{name}", api.resource_url());
-        let last = self.0.lock().await.take_if(|(known, _)| *known == path);
-        let object = match last {
-            Some((_, last)) if is_current(api, name, &last).await? => last,
-            _ => untrusted::get_whole(api, name).await?,
-        };
-        let entries = object.data["status"]["nodeStatuses"].as_object();
-        if entries.is_some_and(|entries| entries.len() >= MIN_ENTRIES) {
-            *self.0.lock().await = Some((path, object.clone()));
-        }
-        Ok(object)
-    }
-}
-
-async fn is_current(
+/// Returns the object as the API server has it now.
+pub(super) async fn get(
+    copies: &Copies,
     api: &Api<DynamicObject>,
     name: &str,
-    known: &DynamicObject,
-) -> kube::Result<bool> {
-    let get = Request::new(api.resource_url()).get_metadata(name, &GetParams::default());
-    let live: DynamicObject = untrusted::request(&api.clone().into_client(), get).await?;
-    Ok(live.metadata.uid == known.metadata.uid
-        && live.metadata.resource_version == known.metadata.resource_version)
+) -> kube::Result<DynamicObject> {
+    if let Some(object) = copies.current(api, name).await? {
+        return Ok(object);
+    }
+    let object = untrusted::get_whole(api, name).await?;
+    let entries = object.data["status"]["nodeStatuses"].as_object();
+    if entries.is_some_and(|entries| entries.len() >= MIN_ENTRIES) {
+        copies.keep(Key::in_api(api, name), &json!(object));
+    }
+    Ok(object)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use fake_apiserver::{ApiServer, Objects};
     use serde_json::{Map, json};
 
-    use super::*;
     use crate::cluster::connection::Connection;
     use crate::cluster::find;
     use crate::state::object::ObjectKind;
@@ -67,7 +48,7 @@ mod tests {
             let entries: Map<_, _> = (0..nodes)
                 .map(|number| (format!("node-{number}"), json!({"phase": "Completed"})))
                 .collect();
-            let node_op = json!({"metadata": {"name": "my", "resourceVersion": "0"},
+            let node_op = json!({"metadata": {"name": "my", "uid": "1", "resourceVersion": "0"},
                 "status": {"nodeStatuses": entries}});
             let size = node_op.to_string().len();
             let objects = Arc::new(std::sync::Mutex::new(Objects::from([(PATH, node_op)])));
