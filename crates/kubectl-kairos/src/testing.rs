@@ -1,12 +1,11 @@
 //! Fixtures and a stub HTTP server for tests.
 
 use api_types::nodeop::NodeStatus;
+use fake_apiserver::socket::{self, Response};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
 use kube::Config;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpListener;
 
 use crate::cluster::connection::Connection;
 use crate::cluster::rbac::Permissions;
@@ -186,22 +185,9 @@ pub(crate) async fn connection_to(
 pub(crate) async fn serve(
     respond: impl Fn(&str, &str) -> (String, String) + Send + 'static,
 ) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let own = address.clone();
-    tokio::spawn(async move {
-        loop {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let mut buffer = [0; 4096];
-            let Ok(length @ 1..) = stream.read(&mut buffer).await else {
-                continue;
-            };
-            let (head, body) = respond(&own, &String::from_utf8_lossy(&buffer[..length]));
-            let length = body.len();
-            let head = format!("HTTP/1.1 {head}\r\ncontent-length: {length}");
-            let response = format!("{head}\r\nconnection: close\r\n\r\n{body}");
-            stream.write_all(response.as_bytes()).await.unwrap();
-        }
-    });
-    address
+    socket::serve(move |address, request| {
+        let (status, body) = respond(address, request);
+        Response::Whole(status, body)
+    })
+    .await
 }

@@ -3,14 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
-use std::thread;
 
+use fake_apiserver::socket::{Response, serve};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::runtime::Runtime;
 
 const TOKEN: &str = "hunter2";
 
@@ -20,6 +19,7 @@ struct World {
     address: String,
     /// The heads of the requests, in lower case.
     requests: Arc<Mutex<String>>,
+    _runtime: Runtime,
 }
 
 /// The exit code, and stdout followed by stderr.
@@ -27,31 +27,24 @@ type Output = (Option<i32>, String);
 
 impl World {
     fn new() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let requests = Arc::<Mutex<String>>::default();
+        let heads = Arc::clone(&requests);
+        let runtime = Runtime::new().unwrap();
+        let address = runtime.block_on(serve(move |_, request| {
+            let (head, _) = request.split_once("\r\n\r\n").unwrap_or_default();
+            let head = head.replace('\r', "").to_lowercase() + "\n";
+            heads.lock().unwrap().push_str(&head);
+            if head.contains("/namespaces/silent/") {
+                return Response::Never;
+            }
+            Response::ok(respond(head.split([' ', '?']).nth(1).unwrap_or_default()).to_string())
+        }));
         let world = Self {
             home: tempfile::tempdir().unwrap(),
-            address: listener.local_addr().unwrap().to_string(),
-            requests: Arc::default(),
+            address,
+            requests,
+            _runtime: runtime,
         };
-        let requests = Arc::clone(&world.requests);
-        thread::spawn(move || {
-            let mut unanswered = Vec::new();
-            for mut stream in listener.incoming().flatten() {
-                let head: Vec<String> = BufReader::new(&stream)
-                    .lines()
-                    .map_while(Result::ok)
-                    .take_while(|line| !line.is_empty())
-                    .collect();
-                let head = head.join("\n").to_lowercase() + "\n";
-                requests.lock().unwrap().push_str(&head);
-                if head.contains("/namespaces/silent/") {
-                    unanswered.push(stream);
-                    continue;
-                }
-                let body = respond(head.split([' ', '?']).nth(1).unwrap_or_default());
-                write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{body}").ok();
-            }
-        });
         world.write("config", world.kubeconfig(&json!({"token": TOKEN})));
         world
     }

@@ -4,12 +4,11 @@
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
 use std::process::Command;
-use std::thread;
 
+use fake_apiserver::socket::{Response, serve};
 use serde_json::{Value, json};
+use tokio::runtime::Runtime;
 
 /// The name of a node for which the plugin prints as if to a terminal with colors.
 const COLORED: &str = "colored";
@@ -23,20 +22,10 @@ struct Output {
 
 /// Runs the plugin. `respond` gets the path and query of each request, and returns the body.
 fn kairos(args: &str, mut respond: impl FnMut(&str) -> String + Send + 'static) -> Output {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let server = format!("http://{}", listener.local_addr().unwrap());
-    thread::spawn(move || {
-        for stream in listener.incoming() {
-            let mut stream = stream.unwrap();
-            let head: Vec<String> = BufReader::new(&stream)
-                .lines()
-                .map(Result::unwrap)
-                .take_while(|line| !line.is_empty())
-                .collect();
-            let body = respond(head[0].split(' ').nth(1).unwrap());
-            write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{body}").unwrap();
-        }
-    });
+    let runtime = Runtime::new().unwrap();
+    let respond =
+        move |_: &str, request: &str| Response::ok(respond(request.split(' ').nth(1).unwrap()));
+    let server = format!("http://{}", runtime.block_on(serve(respond)));
     let kubeconfig = tempfile::NamedTempFile::new().unwrap();
     let config = json!({
         "current-context": "a",

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use fake_apiserver::socket::{Response, read_request, serve};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Value, json};
@@ -21,14 +22,10 @@ const LOGIN: &str = "YW5uOnNlY3JldA==";
 const BASIC: &str = "Basic realm=\"r\"";
 
 /// Acts as an API server with one node and as a registry that requires a password.
-async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, challenge: &str) {
-    let request = read_request(&mut stream).await;
+fn respond(request: &str, challenge: &str) -> Response {
     if request.starts_with("GET /v2/endless/") {
-        let mut chunk = "HTTP/1.1 200 OK\r\n\r\n{\"name\": \"a\", \"tags\": [".to_owned();
-        while stream.write_all(chunk.as_bytes()).await.is_ok() {
-            chunk = "\"a\",".repeat(1 << 16);
-        }
-        return;
+        let start = "{\"name\": \"a\", \"tags\": [".to_owned();
+        return Response::Endless(start, "\"a\",".repeat(1 << 16));
     }
     let unauthorized = format!("401 -\r\nwww-authenticate: {challenge}");
     let (status, body) = if request.starts_with("GET /api/v1/nodes") {
@@ -50,17 +47,15 @@ async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, challenge: &st
     } else {
         (unauthorized.as_str(), json!({}))
     };
-    let response = format!("HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{body}");
-    stream.write_all(response.as_bytes()).await.unwrap();
-    stream.shutdown().await.ok();
+    Response::Whole(status.to_owned(), body.to_string())
 }
 
-async fn read_request(stream: &mut (impl AsyncRead + Unpin)) -> String {
-    let mut request = String::new();
-    while !request.ends_with("\r\n\r\n") {
-        request.push(stream.read_u8().await.unwrap().into());
-    }
-    request
+/// Connects the client of a proxy to the server at this address.
+async fn relay(mut client: impl AsyncRead + AsyncWrite + Unpin, address: &str) {
+    let mut server = TcpStream::connect(address).await.unwrap();
+    tokio::io::copy_bidirectional(&mut client, &mut server)
+        .await
+        .ok();
 }
 
 /// Starts the API server, and a proxy that is the only way to reach `registry.invalid`. Writes a
@@ -82,32 +77,24 @@ async fn start_servers_with(home: &Path, challenge: String) -> String {
     let config = config.with_single_cert(vec![certified.cert.der().clone()], key.into());
     let tls = TlsAcceptor::from(Arc::new(config.unwrap()));
 
-    let api = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = serve(move |_, request| respond(request, &challenge)).await;
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let [api_url, proxy_url] =
-        [&api, &proxy].map(|on| format!("http://{}", on.local_addr().unwrap()));
+    let proxy_url = format!("http://{}", proxy.local_addr().unwrap());
     let kubeconfig = json!({
         "current-context": "a",
-        "clusters": [{"name": "a", "cluster": {"server": api_url}}],
+        "clusters": [{"name": "a", "cluster": {"server": format!("http://{server}")}}],
         "contexts": [{"name": "a", "context": {"cluster": "a"}}],
     });
     fs::write(home.join("kubeconfig"), kubeconfig.to_string()).unwrap();
     tokio::spawn(async move {
         loop {
-            respond(api.accept().await.unwrap().0, BASIC).await;
-        }
-    });
-    tokio::spawn(async move {
-        loop {
             let (mut stream, _) = proxy.accept().await.unwrap();
-            let request = read_request(&mut stream).await;
-            assert!(
-                request.starts_with("CONNECT registry.invalid:443 "),
-                "{request}"
+            assert_eq!(
+                open_tunnel(&mut stream, "http").await,
+                "registry.invalid:443"
             );
-            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
             if let Ok(stream) = tls.accept(stream).await {
-                respond(stream, &challenge).await;
+                relay(stream, &server).await;
             }
         }
     });
@@ -253,7 +240,8 @@ async fn password_stays_off_token_service_without_tls() {
 /// Accepts the request of an HTTP or a SOCKS client for a tunnel, and returns its destination.
 async fn open_tunnel(stream: &mut TcpStream, scheme: &str) -> String {
     if scheme == "http" {
-        let request = read_request(stream).await;
+        let request = read_request(stream).await.unwrap();
+        assert!(request.starts_with("CONNECT "), "{request}");
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
         return request.split(' ').nth(1).unwrap().to_owned();
     }
@@ -275,11 +263,12 @@ async fn reaches_api_server_through_proxy_of_kubeconfig() {
     for scheme in ["http", "socks5"] {
         let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("{scheme}://{}", proxy.local_addr().unwrap());
+        let server = serve(|_, request| respond(request, BASIC)).await;
         tokio::spawn(async move {
             loop {
                 let (mut stream, _) = proxy.accept().await.unwrap();
                 assert_eq!(open_tunnel(&mut stream, scheme).await, "api.invalid:6443");
-                respond(stream, BASIC).await;
+                relay(stream, &server).await;
             }
         });
         let home = tempfile::tempdir().unwrap();

@@ -5,6 +5,7 @@
 //!   test supplies a function that chooses each [`Reply`], such as an error or a delay.
 //! - [`Objects`] serves requests from stored objects instead. It has lists, selectors, watches,
 //!   evictions and dry runs, enforces preconditions and finalizers, and patches with [`merge`].
+//! - [`socket`] serves HTTP on a real port, for a binary or a registry client.
 //! - [`cache()`] returns a filled reflector store, in place of a watch.
 //! - [`hostile`] and [`places`] show where user input appears in a built object.
 //!
@@ -24,6 +25,7 @@ mod call;
 mod objects;
 mod selector;
 mod server;
+pub mod socket;
 mod table;
 mod user_input;
 
