@@ -7,6 +7,7 @@
 //! [`advance`] is that normal pass, and its stages follow it in order. The exceptional cases are
 //! listed in [`corrections::correct`].
 
+mod cached_view;
 mod corrections;
 mod finished;
 mod late_fallbacks;
@@ -35,7 +36,8 @@ use crate::node::recheck;
 use crate::observe::admission::explain_error;
 use crate::observe::other_operations::OtherOperations;
 use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
-use crate::rollout::selection::{self, Outlook, Selection, View};
+use crate::rollout::selection::{self, Outlook, Selection};
+use crate::rollout::view::View;
 use crate::rollout::{
     after_last_node, audit, degradation, gates, new_nodes, preview, status, validate,
 };

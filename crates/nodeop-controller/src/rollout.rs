@@ -17,4 +17,5 @@ pub(crate) mod selection;
 pub(crate) mod status;
 pub(crate) mod unexamined;
 pub(crate) mod validate;
+pub(crate) mod view;
 pub(crate) mod windows;

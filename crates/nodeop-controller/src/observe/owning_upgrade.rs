@@ -6,6 +6,7 @@
 //! disrupts a node.
 
 use api_types::conditions::{Reason, types};
+use api_types::names::LABEL_NODEOPUPGRADE;
 use api_types::nodeconfig::{NodeConfig, config_generation, config_name};
 use api_types::nodeop::{NodeOp, NodeOpStatus};
 use api_types::nodeopupgrade::{NodeOpUpgrade, upgrade_name};
@@ -21,6 +22,7 @@ use serde_json::json;
 
 use crate::context::Context;
 use crate::state::blocker::Blocker;
+use crate::state::observed::label;
 
 /// Why the owner does not let its NodeOp continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -201,4 +203,13 @@ fn unreadable_status(owner: &DynamicObject) -> ApiError {
         what: format!("read the status of the owner {}", owner.name_any()),
         source: kube::Error::Service(cause.into()).into(),
     }
+}
+
+/// Returns the command that tries again on the nodes that did not succeed. The NodeOps of an
+/// upgrade are retried through the upgrade.
+pub(crate) fn retry_command(node_op: &NodeOp) -> String {
+    let name =
+        label(node_op, LABEL_NODEOPUPGRADE).map_or_else(|| node_op.name_any(), str::to_owned);
+    let namespace = node_op.namespace().unwrap_or_default();
+    format!("kubectl kairos retry {name} -n {namespace}")
 }

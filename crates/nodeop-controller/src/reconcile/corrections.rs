@@ -6,7 +6,8 @@ use api_types::nodeop::{NodeOp, NodeOpStatus};
 use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
 
-use super::finished::{with_new_nodes, with_view};
+use super::cached_view::with_view;
+use super::finished::with_new_nodes;
 use super::late_fallbacks;
 use super::store::{AfterPass, CONFLICT, write_status};
 use crate::annotations::claims::{self, Owner};

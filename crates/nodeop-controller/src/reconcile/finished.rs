@@ -1,18 +1,18 @@
 //! The pass over an operation that has finished.
 
-use std::collections::BTreeMap;
-
 use api_types::nodeop::{NodeOp, NodeOpStatus};
 use api_types::rollout::RolloutStatus;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
+use super::cached_view::with_view;
 use super::late_fallbacks;
 use super::store::{AfterPass, CONFLICT};
 use crate::cleanup;
 use crate::context::Context;
-use crate::rollout::selection::{self, View};
-use crate::rollout::{after_last_node, fallbacks, new_nodes, restore, validate};
+use crate::rollout::selection;
+use crate::rollout::view::View;
+use crate::rollout::{after_last_node, fallbacks, new_nodes, restore};
 use crate::state::requeue::Outcome;
 
 /// Cleans up after a finished operation. Unless the operation includes new nodes, or waits for its
@@ -74,25 +74,6 @@ pub(super) fn with_new_nodes<T>(
         return None;
     }
     with_view(context, node_op, decide)
-}
-
-/// Calls `decide` with the cached Nodes, unless the operation has no status or no valid selector.
-pub(super) fn with_view<T>(
-    context: &Context,
-    node_op: &NodeOp,
-    decide: impl FnOnce(&View<'_>) -> T,
-) -> Option<T> {
-    let status = node_op.status.as_ref()?;
-    Some(decide(&View {
-        node_op,
-        selector: &validate::selector(&node_op.spec).ok()?,
-        nodes: &context.nodes(),
-        entries: &status.node_statuses,
-        busy_nodes: &BTreeMap::new(),
-        closed_gate: None,
-        own_node: None,
-        now: context.requests.now(),
-    }))
 }
 
 /// Returns `true` if a finished operation has to continue because of `includeNewNodes`.

@@ -14,7 +14,7 @@ use kube::runtime::reflector::ObjectRef;
 use operator_runtime::api::{Creation, Result};
 use operator_runtime::owners::is_controlled_by;
 
-use super::finished::with_view;
+use super::cached_view::with_view;
 use crate::annotations::marks::Attempt;
 use crate::annotations::verified::{self, NewBoot};
 use crate::annotations::writer;

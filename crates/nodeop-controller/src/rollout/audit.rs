@@ -7,7 +7,8 @@ use operator_runtime::conditions;
 use operator_runtime::names::short_hash;
 use operator_runtime::report::Report;
 
-use crate::rollout::selection::{self, Selection, View};
+use crate::rollout::selection::{self, Selection};
+use crate::rollout::view::View;
 use crate::state::entry::has_preflight;
 
 /// Maximum number of node names in one log line.

@@ -34,10 +34,10 @@ use operator_runtime::api::Result;
 
 use self::places::Places;
 use crate::health::{self, Health};
-use crate::observe::owning_upgrade;
+use crate::observe::owning_upgrade::{self, retry_command};
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::rollout::selection::{self, Selection, Stop, View};
-use crate::rollout::status::retry_command;
+use crate::rollout::selection::{self, Selection, Stop};
+use crate::rollout::view::View;
 use crate::state::blocker::Blocker;
 use crate::state::text::{first_few, sentences};
 use crate::state::timeouts::CHECKPOINT_SECONDS;

@@ -17,7 +17,7 @@ use k8s_openapi::api::core::v1::Node;
 
 use crate::annotations::commands;
 use crate::annotations::repair::needs_repair;
-use crate::rollout::selection::View;
+use crate::rollout::view::View;
 use crate::state::observed::unsuitable;
 
 /// The only nodes that may start, one at a time.

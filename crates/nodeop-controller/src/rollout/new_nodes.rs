@@ -7,7 +7,8 @@ use api_types::nodeop::{NodeOp, NodeOpStatus, NodePhase, NodeStatus};
 use operator_runtime::conditions;
 
 use crate::annotations::claims::is_same_node;
-use crate::rollout::selection::{Selection, View};
+use crate::rollout::selection::Selection;
+use crate::rollout::view::View;
 
 /// Returns why new nodes are not included although the spec asks for them.
 pub(crate) fn exclusion(view: &View<'_>, selection: &Selection) -> Option<String> {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
-use api_types::agent::NodeRole;
 use api_types::conditions::Reason;
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
 use api_types::next_boot::{Installation, NextBoot};
@@ -15,7 +14,7 @@ use api_types::{NodeExt as _, Purpose};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
-use kube::core::{Selector, SelectorExt as _};
+use kube::core::SelectorExt as _;
 
 use crate::annotations::claims::{Owner, claimed_by, cordoned_by};
 use crate::annotations::marks::is_unverified;
@@ -25,8 +24,9 @@ use crate::node::control_plane::is_serialized;
 use crate::node::recheck;
 use crate::rollout::first_nodes::FirstNodes;
 use crate::rollout::unexamined;
+use crate::rollout::view::View;
 use crate::state::blocker::Blocker;
-use crate::state::entry::{StepOutcome, has_preflight, role};
+use crate::state::entry::{StepOutcome, has_preflight};
 use crate::state::observed::{annotation, unsuitable};
 use crate::state::reason::REPAIR_NODE;
 use crate::state::stall::is_stalled;
@@ -62,40 +62,6 @@ pub(crate) enum Stop {
     Degraded(String),
     /// A new NodeOp is replacing this operation.
     Replaced,
-}
-
-/// What the selection depends on.
-#[derive(Clone, Copy)]
-pub(crate) struct View<'a> {
-    /// The operation.
-    pub node_op: &'a NodeOp,
-    /// Selects its nodes.
-    pub selector: &'a Selector,
-    /// All Nodes of the cluster.
-    pub nodes: &'a BTreeMap<String, Arc<Node>>,
-    /// The entries of the status.
-    pub entries: &'a BTreeMap<String, NodeStatus>,
-    /// Maps each node that is busy with another operation to that operation's `namespace/name`.
-    pub busy_nodes: &'a BTreeMap<String, String>,
-    /// Why no node may start now, such as a pause or a closed window.
-    pub closed_gate: Option<&'a Blocker>,
-    /// The node that this controller runs on.
-    pub own_node: Option<&'a str>,
-    pub now: Timestamp,
-}
-
-impl View<'_> {
-    pub(super) fn is_control_plane(&self, name: &str, entry: &NodeStatus) -> bool {
-        role(entry, self.nodes.get(name).map(AsRef::as_ref)) == NodeRole::ControlPlane
-    }
-
-    /// Returns the first control-plane node whose entry matches, whatever its labels are now.
-    fn find_control_plane(&self, matches: impl Fn(&NodeStatus) -> bool) -> Option<&String> {
-        self.entries
-            .iter()
-            .find(|(name, entry)| matches(entry) && self.is_control_plane(name, entry))
-            .map(|(name, _)| name)
-    }
 }
 
 /// The next nodes, and why the others do not start.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use api_types::agent::UpgradeCode;
 use api_types::conditions::{Reason, add_kstatus, has_finished, refine_reason, types};
 use api_types::finished::{Finished, OperationResult, UNKNOWN_RESULT};
-use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, LABEL_NODEOPUPGRADE};
+use api_types::names::ANNOTATION_DO_NOT_DISRUPT;
 use api_types::nodeop::{
     InternalStatus, NodeCounts, NodeOp, NodeOpStatus, NodePhase, NodeReason, NodeStatus, NodeStep,
     Phase, held_up_nodes, main_failure, should_retry,
@@ -15,14 +15,13 @@ use api_types::nodeop::{
 use api_types::rollout::RolloutStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use kube::ResourceExt as _;
 use operator_runtime::conditions;
 use operator_runtime::text::one_line;
 
+use crate::observe::owning_upgrade::retry_command;
 use crate::rollout::selection::{Selection, Stop};
 use crate::rollout::{compaction, degradation, unexamined};
 use crate::state::blocker::Blocker;
-use crate::state::observed::label;
 use crate::state::text::{first_few, sentences};
 
 /// Maximum bytes of the message of a condition.
@@ -679,15 +678,6 @@ fn new_nodes(
     let pruned = selection.scope.pruned_failures;
     let pruned = pruned.map(|count| format!(" Failed nodes that were deleted since: {count}."));
     pruned.unwrap_or_default()
-}
-
-/// Returns the command that tries again on the nodes that did not succeed. The NodeOps of an
-/// upgrade are retried through the upgrade.
-pub(super) fn retry_command(node_op: &NodeOp) -> String {
-    let name =
-        label(node_op, LABEL_NODEOPUPGRADE).map_or_else(|| node_op.name_any(), str::to_owned);
-    let namespace = node_op.namespace().unwrap_or_default();
-    format!("kubectl kairos retry {name} -n {namespace}")
 }
 
 /// Returns `2 of 3 nodes`, or `0 of 1 node` if there is only one.

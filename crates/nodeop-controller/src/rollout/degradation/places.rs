@@ -12,7 +12,7 @@ use operator_runtime::names::short_hash;
 use crate::annotations::claims::cordoned_by;
 use crate::annotations::repair::needs_repair;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::rollout::selection::View;
+use crate::rollout::view::View;
 use crate::state::observed::name;
 use crate::workloads::census::Place;
 
