@@ -2,10 +2,10 @@
 
 use api_types::names::LEASES_OF_GO_OPERATOR;
 use clap::Parser;
+use health_checks::evaluator::Evaluator;
 use operator_runtime::args::RuntimeArgs;
 use operator_runtime::namespaces::Namespaces;
 
-use crate::health::evaluator::Evaluator;
 use crate::objects::BuildSettings;
 
 /// Runs the command of each NodeOp on the selected nodes, one Job per node, and reports the results

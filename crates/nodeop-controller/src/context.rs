@@ -1,6 +1,6 @@
 //! What all reconciles share: the client, the caches, and what this process keeps in memory.
 //!
-//! This module may depend on `metrics`, `objects`, `state` and `health`.
+//! This module may depend on `metrics`, `objects` and `state`.
 
 pub(crate) mod drain_memory_limit;
 pub(crate) mod hints;
@@ -14,6 +14,7 @@ use std::sync::Arc;
 use api_types::NodeExt as _;
 use api_types::nodeop::NodeOp;
 use futures::FutureExt as _;
+use health_checks::HealthChecks;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -32,7 +33,6 @@ use crate::context::drain_memory_limit::DrainMemory;
 use crate::context::hints::Hints;
 use crate::context::listings::Listings;
 use crate::context::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
-use crate::health::HealthChecks;
 use crate::metrics::Metrics;
 use crate::objects::BuildSettings;
 

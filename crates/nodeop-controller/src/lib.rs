@@ -25,7 +25,6 @@ mod cleanup;
 mod context;
 pub mod controller;
 mod drain;
-pub mod health;
 mod metrics;
 mod node;
 pub mod objects;

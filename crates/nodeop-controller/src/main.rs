@@ -3,9 +3,9 @@
 use std::env;
 
 use clap::Parser as _;
+use health_checks::evaluator::{self, Evaluator};
 use nodeop_controller::args::Args;
 use nodeop_controller::controller;
-use nodeop_controller::health::evaluator::{self, Evaluator};
 use operator_runtime::run::run;
 
 fn main() -> anyhow::Result<()> {

@@ -1,7 +1,5 @@
 //! What the cluster's objects and an operation's status mean: a node's entry, the timeout of each
 //! wait, the image that all nodes run, and when to reconcile again. Pure.
-//!
-//! This module may depend on `health`, for its interval.
 
 pub(crate) mod blocker;
 pub(crate) mod entry;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodeStatus, NodeStep};
 use fake_apiserver::{ApiServer, Call, Objects, Reply};
+use health_checks::HealthChecks;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -27,7 +28,6 @@ use crate::context::hints::Hints;
 use crate::context::listings::Listings;
 use crate::context::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
 use crate::context::{Caches, Context, WatchedNodeOp};
-use crate::health::HealthChecks;
 use crate::metrics::Metrics;
 use crate::objects::BuildSettings;
 use crate::reconcile::reconcile;

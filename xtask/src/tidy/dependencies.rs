@@ -8,6 +8,8 @@ use crate::workspace::Workspace;
 const FOUNDATION: [&str; 2] = ["api-types", "operator-runtime"];
 /// The crate of the foundation that a leaf crate can use.
 const WIRE_NAMES: &str = "api-types";
+/// The parts of one controller that are crates of their own, each after that controller.
+const LIBRARIES: [(&str, &str); 1] = [("nodeop-controller", "health-checks")];
 /// The crate that only tests of controllers use. It depends on no crate of this workspace either.
 const FAKE_API_SERVER: &str = "fake-apiserver";
 /// The crate with the samples of stored data, which the tests of any crate may read.
@@ -78,8 +80,11 @@ pub(super) fn check(layers: &[Layer]) -> Vec<String> {
     for layer in layers {
         let is_foundation = layer.name == FAKE_API_SERVER || FOUNDATION.contains(&&*layer.name);
         for dependency in &layer.depends_on {
+            let is_own_library = LIBRARIES.contains(&(&layer.name, dependency));
             if !is_foundation
-                && (FOUNDATION.contains(&&**dependency) || is_leaf(layers, dependency))
+                && (FOUNDATION.contains(&&**dependency)
+                    || is_leaf(layers, dependency)
+                    || is_own_library)
             {
                 continue;
             }
@@ -130,6 +135,18 @@ mod tests {
         let findings = check(&layers);
         assert_eq!(findings.len(), 1);
         assert!(findings[0].starts_with("crates/operator-runtime/Cargo.toml:"));
+    }
+
+    #[test]
+    fn library_belongs_to_one_controller() {
+        let layers = [
+            layer("health-checks", &["operator-runtime"]),
+            layer("nodeop-controller", &["health-checks"]),
+            layer("carrot-controller", &["health-checks"]),
+        ];
+        let findings = check(&layers);
+        assert_eq!(findings.len(), 1);
+        assert!(findings[0].starts_with("crates/carrot-controller/Cargo.toml:"));
     }
 
     #[test]

@@ -29,11 +29,11 @@ use api_types::conditions::Reason;
 use api_types::nodeop::{NodeOp, NodeReason, NodeStatus};
 use api_types::nodeopupgrade::{NodeOpUpgrade, UpgradeResult};
 use api_types::rollout::RolloutStatus;
+use health_checks::Health;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_runtime::api::Result;
 
 use self::places::Places;
-use crate::health::{self, Health};
 use crate::observe::owning_upgrade::{self, retry_command};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{self, Selection, Stop};
@@ -308,7 +308,7 @@ async fn await_health(reconcile: &ReconcileContext<'_>, baseline: &mut Baseline)
         .await
     {
         Health::Passed => Verdict::Continue,
-        Health::Pending => Verdict::Wait(Blocker::new(Reason::Pending, health::PENDING)),
+        Health::Pending => Verdict::Wait(Blocker::new(Reason::Pending, health_checks::PENDING)),
         Health::Failed(problem) if has_expired => {
             let timeout = rollout.workload_timeout();
             let cause = format!("A health check has not passed within {timeout} s. {problem}");

@@ -5,13 +5,13 @@ use api_types::NodeExt as _;
 use api_types::conditions::Reason;
 use api_types::nodeop::{NodeOp, NodeStatus};
 use api_types::rollout::{PreRolloutJobState, RolloutStatus};
+use health_checks::Health;
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::{Creation, Result};
 use operator_runtime::owners::is_controlled_by;
 
 use crate::context::Context;
-use crate::health::{self, Health};
 use crate::node::control_plane;
 use crate::objects::{agent_image, pre_rollout_job, pre_rollout_job_name};
 use crate::observe::admission::{self, explain_rejection};
@@ -116,7 +116,7 @@ async fn check_start(
     let checks = &spec.rollout.health_checks;
     let unhealthy = match context.health.result(&context.requests, checks).await {
         Health::Passed => None,
-        Health::Pending => Some(Blocker::new(Reason::Pending, health::PENDING)),
+        Health::Pending => Some(Blocker::new(Reason::Pending, health_checks::PENDING)),
         Health::Failed(problem) => Some(Blocker::new(Reason::HealthCheck, problem)),
     };
     if let Some(unhealthy) = unhealthy {

@@ -9,6 +9,7 @@ use api_types::names::ANNOTATION_DO_NOT_DISRUPT;
 use api_types::next_boot::NextBoot;
 use api_types::nodeop::NodeReason;
 use api_types::rollout::{Preview, PreviewBlocker, PreviewGroup};
+use health_checks::Health;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
@@ -17,7 +18,6 @@ use operator_runtime::api::{ApiError, ErrorKind, Result};
 use crate::annotations::claims::cordoned_by;
 use crate::context::listings::Freshness;
 use crate::drain::{self, DrainPlan, Lookups};
-use crate::health::{self, Health};
 use crate::node::control_plane::{is_serialized, other_down, unconfirmed_role};
 use crate::observe::admission;
 use crate::observe::capacity::other_nodes_not_ready;
@@ -204,7 +204,7 @@ async fn operation_blockers(
         Health::Passed => {}
         Health::Pending => found.push(blocker(
             Reason::HealthCheck.as_str(),
-            health::PENDING.to_owned(),
+            health_checks::PENDING.to_owned(),
         )),
         Health::Failed(problem) => found.push(blocker(Reason::HealthCheck.as_str(), problem)),
     }

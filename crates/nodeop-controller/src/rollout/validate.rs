@@ -1,9 +1,9 @@
 //! Validates what the schema of the CRD cannot check. An error says what to change.
 
 use api_types::nodeop::NodeOpSpec;
+use health_checks::validation_error;
 use kube::core::Selector;
 
-use crate::health::validation_error;
 use crate::rollout::windows::Window;
 
 /// Returns the selector of the nodes. Without a nodeSelector, it selects all nodes.

@@ -8,7 +8,6 @@ use api_types::nodeop::{NodeOpSpec, NodeOpStatus, NodeReason, NodeStatus, NodeSt
 use k8s_openapi::jiff::{Timestamp, Zoned};
 use operator_runtime::reconcile::Next;
 
-use crate::health;
 use crate::state::blocker::Blocker;
 use crate::state::entry::has_preflight;
 
@@ -110,7 +109,7 @@ pub(crate) fn after_pass(
         .map(|(_, entry)| node_delay(spec, entry, now))
         .chain(errors.map(|errors| errors.delay));
     let blocker_delay = blocker.map(|blocker| match blocker.reason {
-        Reason::HealthCheck => health::INTERVAL,
+        Reason::HealthCheck => health_checks::INTERVAL,
         Reason::Pending => POLL,
         Reason::AwaitingWorkloads => (waited_for_cluster(after, now) / 2).clamp(SOON, IN_PROGRESS),
         Reason::Paused => Duration::from_mins(1),

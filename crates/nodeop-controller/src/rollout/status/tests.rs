@@ -1,8 +1,8 @@
 use api_types::names::{ANNOTATION_REPLACED, LABEL_NODEOPUPGRADE, VALUE_TRUE};
 use api_types::nodeop::NodeStep;
+use kube::ResourceExt as _;
 use operator_runtime::report::Report;
 use serde_json::json;
-use kube::ResourceExt as _;
 
 use super::*;
 use crate::rollout::audit;

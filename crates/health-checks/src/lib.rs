@@ -1,4 +1,5 @@
-//! Health checks: objects of the cluster that must be healthy before further nodes start.
+//! Health checks: objects of the cluster that must be healthy before further nodes start. This is
+//! a library of the nodeop-controller.
 //!
 //! The author of a check may have no permission except to create upgrades, so a check is untrusted:
 //!
@@ -10,8 +11,8 @@
 //! - Once it has proven slow, it queues only with other slow checks; see `Slots`.
 //!
 //! A check can fail for days. While the same object stays unhealthy, only that object is read.
-//!
-//! Uses no other directory.
+
+#![deny(clippy::disallowed_methods)]
 
 pub mod evaluator;
 mod expression;
@@ -51,6 +52,8 @@ const UNREAD_GRACE: Duration = Duration::from_secs(20);
 const READ_GRACE: Duration = Duration::from_secs(5);
 /// How long an expired run is kept, so that its failure can be shown during the next one.
 const RETENTION: Duration = Duration::from_mins(2);
+/// Users raise the log level of the controller as a whole, with `nodeop_controller=debug`.
+const LOG_TARGET: &str = "nodeop_controller::health";
 /// The message for [`Health::Pending`].
 pub const PENDING: &str = "Waiting for the results of spec.healthChecks.";
 
@@ -196,7 +199,7 @@ impl HealthChecks {
         if let Some((mut outcome, started)) = self.ensure_run(requests, checks) {
             let has_finished = async { outcome.wait_for(Option::is_some).await.is_ok() };
             if timeout_at(started + MAX_WAIT, has_finished).await.is_err() {
-                tracing::debug!("health checks continue in the background");
+                tracing::debug!(target: LOG_TARGET, "health checks continue in the background");
             }
             let mut runs = self.runs.lock();
             if let Some(run) = runs.iter_mut().find(|run| run.checks == checks) {

@@ -38,7 +38,8 @@ fn slow_server(
             Reply::Later(delay, code, body)
         }
     });
-    (crate::testing::requests(server.client()), server)
+    let requests = Requests::for_tests(server.client(), Duration::from_secs(5));
+    (requests, server)
 }
 
 fn cluster(name: &str, health: &str) -> Value {
@@ -245,7 +246,7 @@ async fn missing_permission_points_to_documented_role() {
     ] {
         assert!(message.contains(part), "{message}");
     }
-    let granted = include_str!("../../../../docs/rollouts.md")
+    let granted = include_str!("../../../docs/rollouts.md")
         .split("```")
         .filter_map(|block| block.strip_prefix("yaml\n"))
         .find(|block| block.contains("kind: ClusterRole\n"))
@@ -259,8 +260,7 @@ async fn missing_permission_points_to_documented_role() {
     assert_eq!(rule.api_groups, Some(vec!["ceph.rook.io".to_owned()]));
     assert_eq!(rule.resources, Some(vec!["cephclusters".to_owned()]));
     assert_eq!(rule.verbs, ["get", "list"]);
-    let chart =
-        include_str!("../../../../charts/kairos-operator/templates/nodeop/cluster-role.yaml");
+    let chart = include_str!("../../../charts/kairos-operator/templates/nodeop/cluster-role.yaml");
     assert!(chart.contains(&format!("{LABEL_HEALTH_CHECKS}: \"true\"")));
     assert!(chart.contains(USER));
 }
