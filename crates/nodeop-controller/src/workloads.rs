@@ -16,9 +16,10 @@
 //! 4. Store that state, and carry out the action. If other nodes have broken Pods, the step
 //!    returns them as suspects, which the pass then fails with `fail_nodes`.
 //!
-//! A count reads the `owners` of its workloads, to `visit` their Pods. A wait first counts only the
-//! workload that it was waiting for, which takes two requests. If `Wait::next` then says to keep
-//! waiting, that is the result. Any other result is discarded, and all workloads are counted.
+//! Each count is a `survey`, which reads the `owners` of its workloads to find their Pods. A wait
+//! first counts only the workload that it was waiting for, which takes two requests. If
+//! `Wait::next` then says to keep waiting, that is the result. Any other result is discarded, and
+//! all workloads are counted.
 //!
 //! An upgraded node also has to come back with the same `taints_and_devices`.
 //!
@@ -38,20 +39,25 @@ pub(crate) mod counts;
 mod evidence;
 pub(crate) mod fail_nodes;
 pub(crate) mod healed_nodes;
+pub(crate) mod health;
+pub(crate) mod ids;
 pub(crate) mod inventory;
 mod log;
-pub(crate) mod owners;
+pub(crate) mod owner;
+mod owners;
 pub(crate) mod pdb_lock;
-pub(crate) mod pods;
 pub(crate) mod read;
 pub(crate) mod record;
 pub(crate) mod replacements;
+mod replicas;
 pub(crate) mod shortfall;
 pub(crate) mod soak;
+pub(crate) mod spread;
+pub(crate) mod survey;
 pub(crate) mod taints_and_devices;
 #[cfg(test)]
 mod testing;
 mod timer;
+mod totals;
 mod unready;
-pub(crate) mod visit;
 pub(crate) mod workload;

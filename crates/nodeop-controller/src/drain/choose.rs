@@ -15,7 +15,7 @@ use super::pdb;
 use super::pod::{RemainingPod, describe_pods, full_name, pvc_names};
 use super::rules::{PodAction, Rule};
 use crate::state::entry::{MAX_MESSAGE_BYTES, set_warning};
-use crate::workloads::pods::is_late;
+use crate::workloads::health::is_late;
 use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of Pods that the warning about a restart in place names.

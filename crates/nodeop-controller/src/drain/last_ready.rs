@@ -19,6 +19,7 @@ use crate::state::entry::warning;
 use crate::state::explanation::Explanation;
 use crate::state::observed::name;
 use crate::state::stall;
+use crate::workloads::ids::Runs;
 use crate::workloads::read::count_pods;
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::Workload;
@@ -103,7 +104,7 @@ impl LastReady {
 /// Finds the Pods that have to wait. The `candidates` are [`replicated`] and [`unprotected`].
 pub(super) async fn find(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     node: &Node,
     entry: &NodeStatus,
     target: &Target<'_>,
@@ -128,8 +129,10 @@ pub(super) async fn find(
 
     let record = RecordedWorkloads::from_node(node).only(&candidates);
     let mut last = LastReady::default();
-    let owners = &mut lookups.owners;
-    for (workload, pods) in count_pods(reconcile, owners, target.node, &record).await? {
+    let surveyor = &mut lookups.surveyor;
+    let (counted, _) =
+        count_pods(reconcile, surveyor, target.node, &record, &Runs::default()).await?;
+    for (workload, pods) in counted {
         let Some(survivor) = pods.survivor.as_ref().filter(|survivor| survivor.is_here) else {
             continue;
         };
@@ -158,7 +161,7 @@ pub(super) async fn find(
         }
         let stays = if is_worth_waiting || awaits_rollout {
             // A workload that was scaled down to one replica starts no replacement.
-            let desired = owners.desired(reconcile.context, &workload).await?;
+            let desired = surveyor.desired(&workload).await?;
             desired.may_have_several_replicas()
         } else {
             // If Kubernetes has not replaced the other Pods, it will not replace this one either.

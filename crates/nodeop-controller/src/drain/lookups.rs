@@ -3,42 +3,40 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::PodExt as _;
-use k8s_openapi::api::core::v1::Pod;
 use operator_runtime::api::Result;
 
 use crate::context::listings::{Coverage, Freshness, Query};
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::workloads::owners::Owners;
-use crate::workloads::visit;
+use crate::workloads::health::SurveyedPod;
+use crate::workloads::spread::Spread;
+use crate::workloads::survey::Surveyor;
 use crate::workloads::workload::Workload;
 
 /// Number of workloads beyond which the earlier ones are forgotten.
 const MAX_SPREADS: usize = 4000;
 
-#[derive(Debug)]
-pub(crate) struct Lookups {
-    pub owners: Owners,
+pub(crate) struct Lookups<'a> {
+    pub surveyor: Surveyor<'a>,
     freshness: Freshness,
     coverage: Coverage,
     spreads: BTreeMap<Workload, Spread>,
 }
 
-impl Lookups {
-    pub(crate) fn new(freshness: Freshness) -> Self {
+impl<'a> Lookups<'a> {
+    pub(crate) fn new(reconcile: &'a ReconcileContext<'_>, freshness: Freshness) -> Self {
         Self {
-            owners: Owners::default(),
+            surveyor: Surveyor::for_pass(reconcile),
             freshness,
             coverage: Coverage::Complete,
             spreads: BTreeMap::new(),
         }
     }
 
-    pub(super) fn query<'a>(
+    pub(super) fn query<'q>(
         &self,
-        reconcile: &'a ReconcileContext<'_>,
-        namespace: &'a str,
-    ) -> Query<'a> {
+        reconcile: &'q ReconcileContext<'_>,
+        namespace: &'q str,
+    ) -> Query<'q> {
         Query {
             requests: &reconcile.context.requests,
             pass: &reconcile.pass,
@@ -75,49 +73,16 @@ impl Lookups {
             .filter(|workload| !self.spreads.contains_key(workload))
             .cloned()
             .collect();
-        let add = visit::unfinished(|workload, pod| {
-            let spread = self.spreads.entry(workload).or_default();
-            spread.add(reconcile, pod);
-        });
-        visit::workloads(reconcile.context, &mut self.owners, &unknown, add).await?;
+        let add = |spread: &mut Spread, pod: &SurveyedPod<'_>| {
+            spread.add(pod, |host| reconcile.is_losing_pods(host));
+        };
+        self.spreads
+            .extend(self.surveyor.tally(&unknown, add).await?);
         workloads.retain(|workload| {
             self.spreads
                 .get(workload)
                 .is_some_and(|spread| spread.is_served_without(node))
         });
         Ok(workloads)
-    }
-}
-
-/// Where the Pods of a workload are. Two nodes in a set are enough to show that one of them is not
-/// the drained node.
-#[derive(Debug, Default)]
-struct Spread {
-    has_unready_pod: bool,
-    /// Up to two nodes with a Pod that is Ready and stays.
-    serving: BTreeSet<String>,
-    /// Up to two nodes with a Pod that is terminating, or is about to be evicted.
-    leaving: BTreeSet<String>,
-}
-
-impl Spread {
-    fn add(&mut self, reconcile: &ReconcileContext<'_>, pod: &Pod) {
-        let host = pod.node_name().unwrap_or_default();
-        self.has_unready_pod |= !pod.is_available() && !pod.is_terminating();
-        let hosts = if pod.is_available() && !reconcile.is_losing_pods(host) {
-            &mut self.serving
-        } else {
-            &mut self.leaving
-        };
-        if hosts.len() < 2 {
-            hosts.insert(host.to_owned());
-        }
-    }
-
-    /// All Pods have to be Ready, because an ordered StatefulSet creates none while one is not.
-    fn is_served_without(&self, node: &str) -> bool {
-        !self.has_unready_pod
-            && self.leaving.iter().all(|host| host == node)
-            && self.serving.iter().any(|host| host != node)
     }
 }

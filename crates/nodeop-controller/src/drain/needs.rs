@@ -28,14 +28,14 @@ use super::pod::{full_name, pvc_names, volumes};
 use super::rules::Group;
 use super::volumes::attached_pvcs;
 use super::webhooks::Webhooks;
-use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
-use crate::workloads::owners::{Desired, Owners, Wanted};
-use crate::workloads::pods::revision_id;
+use crate::workloads::health::{Proof, SurveyedPod};
+use crate::workloads::ids::revision_id;
+use crate::workloads::owner::{Desired, Wanted};
 use crate::workloads::read::ready_in_cluster;
 use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::visit::{self, on_node, unfinished};
+use crate::workloads::survey::{Scope, Surveyor, on_node};
 use crate::workloads::workload::Workload;
 
 /// Maximum number of owners that one plan reads for each question, which is the default limit of a
@@ -79,7 +79,7 @@ pub(super) type Needs = BTreeMap<String, Need>;
 /// Returns the Pods that need a volume of their node.
 pub(super) async fn of_volumes(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     target: &Target<'_>,
     pods: &[Pod],
     constraints: &Constraints,
@@ -117,7 +117,7 @@ pub(super) async fn of_volumes(
         .filter(|(candidate, _, empty_dir)| empty_dir.is_some() && !candidate.is_protected)
         .filter_map(|(candidate, ..)| Workload::for_pod(candidate.pod))
         .collect();
-    let interchangeable = interchangeable(context, &mut lookups.owners, guessed, record).await?;
+    let interchangeable = interchangeable(&mut lookups.surveyor, guessed, record).await?;
     let mut needs: Vec<(&Candidate<'_>, Need)> = found
         .into_iter()
         .filter_map(|(candidate, host_path, empty_dir)| {
@@ -242,8 +242,7 @@ fn host_path<'a>(
 /// Returns the `workloads` that have several replicas without an identity. Whichever of them gets a
 /// request has to serve it, so an emptyDir can hold only a cache.
 async fn interchangeable(
-    context: &Context,
-    owners: &mut Owners,
+    surveyor: &mut Surveyor<'_>,
     workloads: BTreeSet<Workload>,
     record: &RecordedWorkloads,
 ) -> Result<BTreeSet<Workload>> {
@@ -254,9 +253,9 @@ async fn interchangeable(
         .filter(|workload| workload.kind != "StatefulSet")
         .take(MAX_OWNERS_READ)
         .collect();
-    owners.read(context, &workloads).await?;
+    surveyor.read_owners(&workloads).await?;
     for workload in workloads {
-        match owners.desired(context, &workload).await? {
+        match surveyor.desired(&workload).await? {
             Desired::Pods(Wanted { replicas: 1, .. }) => {}
             // The drain may have evicted the other replicas since it recorded them.
             Desired::Unknown if record.ready.get(&workload) <= Some(&1) => {
@@ -267,7 +266,7 @@ async fn interchangeable(
             }
         }
     }
-    for (workload, ready) in ready_in_cluster(context, owners, &unknown).await? {
+    for (workload, ready) in ready_in_cluster(surveyor, &unknown).await? {
         if ready > 1 {
             found.insert(workload);
         }
@@ -279,7 +278,7 @@ async fn interchangeable(
 /// the `staying` Pods to be detached.
 async fn awaited_volumes(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     target: &Target<'_>,
     pods: &[Pod],
     constraints: &Constraints,
@@ -310,7 +309,7 @@ fn exceeds_operator_pdb(pod: &Pod, staying: &[&Pod], constraints: &Constraints) 
 /// new one.
 pub(super) async fn of_templates<'a>(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     target: &Target<'_>,
     pods: &'a [Pod],
     constraints: &Constraints,
@@ -324,34 +323,35 @@ pub(super) async fn of_templates<'a>(
         .filter_map(|pod| Some((Workload::for_pod(pod)?, pod)))
         .filter(|(workload, _)| workload.kind == "StatefulSet")
         .collect();
-    let context = reconcile.context;
-    let owners = &mut lookups.owners;
+    let surveyor = &mut lookups.surveyor;
     let mut degraded = BTreeMap::new();
     for (workload, pod) in candidates.into_iter().take(MAX_OWNERS_READ) {
-        if may_have_one_ready_pod(&owners.desired(context, &workload).await?) {
+        if may_have_one_ready_pod(&surveyor.desired(&workload).await?) {
             degraded.insert(workload, pod);
         }
     }
     // The record still knows while the user replaces the broken Pods.
     let mut stuck = record.stuck.clone();
     let workloads = degraded.keys().cloned().collect();
-    let examine = |workload: Workload, other: &Pod| {
+    let examine = |workload: Workload, other: &SurveyedPod<'_>| {
         let Some(pod) = degraded
             .get(&workload)
-            .filter(|pod| name(**pod) != name(other))
+            .filter(|pod| name(**pod) != name(&**other))
         else {
             return;
         };
-        if other.is_available() {
+        if other.works(Proof::Ready) {
             degraded.remove(&workload);
-        } else if revision_id(other) != revision_id(pod)
-            && !other.is_terminating()
+        } else if other.is_unready()
+            && revision_id(other) != revision_id(pod)
             && !target.is_new(other)
         {
             stuck.insert(workload);
         }
     };
-    visit::workloads(context, owners, &workloads, unfinished(examine)).await?;
+    surveyor
+        .visit(Scope::Workloads(&workloads), examine)
+        .await?;
     degraded.retain(|workload, _| stuck.contains(workload));
     let staying: Vec<&Pod> = degraded.values().copied().collect();
     let awaited = awaited_volumes(reconcile, lookups, target, pods, constraints, &staying).await?;

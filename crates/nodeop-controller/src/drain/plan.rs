@@ -57,7 +57,13 @@ pub(crate) async fn plan(
         Some(None) => Freshness::Live,
         Some(Some(claimed)) => Freshness::Since(claimed.0),
     };
-    let plan = plan_with(reconcile, &mut Lookups::new(freshness), node, entry).await?;
+    let plan = plan_with(
+        reconcile,
+        &mut Lookups::new(reconcile, freshness),
+        node,
+        entry,
+    )
+    .await?;
     if entry.is_some() && plan.as_ref().is_some_and(DrainPlan::is_done) {
         return confirm(reconcile, node, entry, plan).await;
     }
@@ -78,13 +84,19 @@ pub(crate) async fn confirm(
         return Ok(plan);
     }
     drop(plan);
-    plan_with(reconcile, &mut Lookups::new(Freshness::Live), node, entry).await
+    plan_with(
+        reconcile,
+        &mut Lookups::new(reconcile, Freshness::Live),
+        node,
+        entry,
+    )
+    .await
 }
 
 /// Makes one plan, with what `lookups` knows already. Boxed, because the future is large.
 pub(crate) fn plan_with<'a>(
     reconcile: &'a ReconcileContext<'_>,
-    lookups: &'a mut Lookups,
+    lookups: &'a mut Lookups<'_>,
     node: &'a Node,
     entry: Option<&'a NodeStatus>,
 ) -> BoxFuture<'a, Result<Option<DrainPlan>>> {
@@ -93,7 +105,7 @@ pub(crate) fn plan_with<'a>(
 
 async fn read_and_choose(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     node: &Node,
     entry: Option<&NodeStatus>,
 ) -> Result<Option<DrainPlan>> {

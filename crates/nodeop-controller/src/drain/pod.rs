@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 
 use crate::state::observed::{controller, name};
 use crate::state::text::first_few;
-use crate::workloads::pods::{is_late, overdue};
+use crate::workloads::health::{is_late, overdue};
 
 /// Maximum time after its eviction for which a Pod whose containers have exited delays a reboot.
 /// The Pod may be stuck on a volume that cannot be unmounted, which only the reboot frees.

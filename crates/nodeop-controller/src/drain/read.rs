@@ -26,9 +26,9 @@ use crate::context::drain_memory_limit::{Reservation, Size};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::label_query::LabelQuery;
 use crate::state::observed::{OwnerId, name};
-use crate::workloads::owners::Owners;
+use crate::workloads::health::SurveyedPod;
 use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::visit::{self, on_node};
+use crate::workloads::survey::{Scope, Surveyor, on_node};
 use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of owners that one plan reads to learn whether they name the node.
@@ -64,7 +64,7 @@ pub(super) fn target<'a>(
 /// Returns the Pods of the node, their PDBs, and the reservation of their memory.
 pub(super) async fn pods_and_pdbs(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     target: &Target<'_>,
 ) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>, Reservation)> {
     let mut reservation = reserve(reconcile.context, Size::Small).await?;
@@ -79,7 +79,7 @@ pub(super) async fn pods_and_pdbs(
 
 async fn read_within(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     target: &Target<'_>,
     reservation: &mut Reservation,
 ) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>)> {
@@ -100,7 +100,7 @@ async fn read_within(
 /// whose last Ready Pod may have to wait.
 pub(super) async fn constraints(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     target: &Target<'_>,
     pods: &[Pod],
     pdbs: Vec<PodDisruptionBudget>,
@@ -133,13 +133,7 @@ pub(super) async fn constraints(
         .filter(|pod| may_be_bound(pod, target, &constraints))
         .filter_map(Workload::for_long_running_pod)
         .collect();
-    constraints.bound = bound_workloads(
-        reconcile.context,
-        &mut lookups.owners,
-        target.node,
-        possibly_bound,
-    )
-    .await?;
+    constraints.bound = bound_workloads(&mut lookups.surveyor, target.node, possibly_bound).await?;
     Ok(constraints)
 }
 
@@ -179,7 +173,7 @@ fn may_be_bound(pod: &Pod, target: &Target<'_>, constraints: &Constraints) -> bo
 /// Reads what chooses a rule within its group, and returns all facts.
 pub(super) async fn facts<'a>(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     target: &'a Target<'a>,
     pods: &[Pod],
     constraints: &'a Constraints,
@@ -216,7 +210,7 @@ pub(super) async fn facts<'a>(
         last_ready,
         covered_by_role: covered_by_role(
             reconcile.context,
-            &mut lookups.owners,
+            &mut lookups.surveyor,
             target,
             pods,
             constraints,
@@ -238,14 +232,13 @@ pub(super) fn staying<'a>(
 
 /// Returns the `candidates` whose Pod template names the node.
 async fn bound_workloads(
-    context: &Context,
-    owners: &mut Owners,
+    surveyor: &mut Surveyor<'_>,
     node: &str,
     candidates: BTreeSet<Workload>,
 ) -> Result<BTreeSet<Workload>> {
     let mut bound = BTreeSet::new();
     for workload in candidates.into_iter().take(MAX_OWNERS_READ) {
-        if owners.desired(context, &workload).await?.is_bound_to(node) {
+        if surveyor.desired(&workload).await?.is_bound_to(node) {
             bound.insert(workload);
         }
     }
@@ -256,7 +249,7 @@ async fn bound_workloads(
 /// without a request.
 async fn served_elsewhere(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     node: &str,
     pinned: &[&Pod],
     pdbs: &[PodDisruptionBudget],
@@ -277,7 +270,7 @@ async fn served_elsewhere(
 /// <https://github.com/longhorn/longhorn-manager/blob/002a6a67e4/controller/instance_manager_controller.go>
 async fn awaited_volumes(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     node: &str,
     pods: &[Pod],
     pinned: &[&Pod],
@@ -334,7 +327,7 @@ async fn reserve(context: &Context, size: Size) -> Result<Reservation> {
 /// Returns the PDBs that select one of the Pods.
 async fn pdbs_of(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     pods: &[&Pod],
     reservation: &mut Reservation,
 ) -> Result<Vec<PodDisruptionBudget>> {
@@ -420,7 +413,7 @@ pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
 /// case, so it saves the lists.
 async fn covered_by_role(
     context: &Context,
-    owners: &mut Owners,
+    surveyor: &mut Surveyor<'_>,
     target: &Target<'_>,
     pods: &[Pod],
     constraints: &Constraints,
@@ -439,15 +432,14 @@ async fn covered_by_role(
     if denied.is_empty() {
         return Ok(BTreeSet::new());
     }
-    let lists = with_sibling_outside(context, owners, denied);
+    let lists = with_sibling_outside(surveyor, denied);
     context.in_one_timeout("list pods", lists).await
 }
 
 /// Returns the names of the Pods whose controller has another running Pod that their PDB does not
 /// select.
 async fn with_sibling_outside(
-    context: &Context,
-    owners: &mut Owners,
+    surveyor: &mut Surveyor<'_>,
     mut candidates: Vec<(&Pod, OwnerId, &PodDisruptionBudget)>,
 ) -> Result<BTreeSet<String>> {
     let workloads = candidates
@@ -455,7 +447,7 @@ async fn with_sibling_outside(
         .filter_map(|(pod, ..)| Workload::for_pod(pod))
         .collect();
     let mut found = BTreeSet::new();
-    let examine = |_: Workload, other: &Pod| {
+    let examine = |_: Workload, other: &SurveyedPod<'_>| {
         if other.phase() != Some("Running") {
             return;
         }
@@ -465,6 +457,8 @@ async fn with_sibling_outside(
         });
         found.extend(siblings.map(|(pod, ..)| full_name(pod)));
     };
-    visit::workloads(context, owners, &workloads, examine).await?;
+    surveyor
+        .visit(Scope::Workloads(&workloads), examine)
+        .await?;
     Ok(found)
 }

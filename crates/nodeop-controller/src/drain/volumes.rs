@@ -17,7 +17,7 @@ use super::pod::{may_stay, pvc_names};
 use crate::context::listings::{Coverage, Freshness};
 use crate::context::{Context, READS_IN_FLIGHT};
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::workloads::visit::on_node;
+use crate::workloads::survey::on_node;
 use crate::workloads::workload::Workload;
 
 /// What a drain needs to know about a PersistentVolume that has a PVC.
@@ -93,7 +93,7 @@ async fn read_all(
 /// Returns the namespace and name of each PVC whose volume is attached to the node.
 pub(super) async fn attached_pvcs(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     node: &str,
 ) -> Result<BTreeSet<PvcName>> {
     let context = reconcile.context;
@@ -118,7 +118,7 @@ pub(super) async fn attached_pvcs(
 /// never attached, such as NFS.
 pub(super) async fn sharing_exclusive_volume(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     node: &str,
     pods: &[Pod],
     candidates: &BTreeSet<Workload>,
@@ -150,17 +150,22 @@ pub(crate) async fn has_unused_volumes(
     reconcile: &ReconcileContext<'_>,
     node: &str,
 ) -> Result<bool> {
-    let mut lookups = Lookups::new(Freshness::Recent);
+    let mut lookups = Lookups::new(reconcile, Freshness::Recent);
     let has_unused = finds_unused(reconcile, &mut lookups, node).await?;
     if has_unused || lookups.coverage() == Coverage::Complete {
         return Ok(has_unused);
     }
-    finds_unused(reconcile, &mut Lookups::new(Freshness::Live), node).await
+    finds_unused(
+        reconcile,
+        &mut Lookups::new(reconcile, Freshness::Live),
+        node,
+    )
+    .await
 }
 
 async fn finds_unused(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     node: &str,
 ) -> Result<bool> {
     let mut unused = attached_pvcs(reconcile, lookups, node).await?;

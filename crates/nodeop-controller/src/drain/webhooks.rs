@@ -20,7 +20,8 @@ use operator_runtime::names::is_object_name;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::label_query::{LabelQuery, pod_lists};
-use crate::workloads::visit::{self, unfinished};
+use crate::workloads::health::{Proof, SurveyedPod};
+use crate::workloads::survey::{Scope, Surveyor};
 use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of Services that one call reads.
@@ -102,10 +103,10 @@ impl Webhooks {
         drained: &ReadyCounts,
         timeout: SignedDuration,
     ) -> Result<bool> {
-        let is_starting = |pod: &Pod| {
+        let is_starting = |pod: &SurveyedPod<'_>| {
             let created = pod.creation_timestamp();
             created.is_some_and(|created| reconcile.now.duration_since(created.0) < timeout)
-                && !pod.is_terminating()
+                && pod.is_unready()
                 && (pod.node_name().is_some() || pod.condition("PodScheduled").is_none())
         };
         let mut serving = BTreeSet::new();
@@ -121,25 +122,20 @@ impl Webhooks {
                 }),
         );
         for list in lists {
-            let examine = |workload: Workload, pod: &Pod| {
+            let examine = |workload: Workload, pod: &SurveyedPod<'_>| {
                 for &(index, backend) in &list.subjects {
                     if !backend.selects(pod) {
                         continue;
                     }
-                    if pod.is_available() {
+                    if pod.works(Proof::Ready) {
                         serving.insert(index);
                     } else if drained.contains_key(&workload) && is_starting(pod) {
                         starting.insert(index);
                     }
                 }
             };
-            visit::namespace(
-                reconcile.context,
-                &list.namespace,
-                &list.params,
-                unfinished(examine),
-            )
-            .await?;
+            let scope = Scope::Namespace(&list.namespace, &list.params);
+            Surveyor::for_pass(reconcile).visit(scope, examine).await?;
         }
         Ok(!starting.is_subset(&serving))
     }

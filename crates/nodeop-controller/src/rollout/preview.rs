@@ -30,9 +30,9 @@ use crate::state::observed::unsuitable;
 use crate::state::reason::{REPAIR_CONTROL_PLANE, REPAIR_NODE};
 use crate::state::text::{first_few, sentences};
 use crate::state::timeouts::SETTLE_TIME;
-use crate::workloads::owners::Owners;
 use crate::workloads::read::{ready_in_cluster, ready_on_node};
 use crate::workloads::shortfall;
+use crate::workloads::survey::Surveyor;
 use crate::workloads::workload::{OWN_DEPLOYMENTS, ReadyCounts, Workload};
 
 /// Maximum number of workloads that are checked for whether they keep a Ready Pod.
@@ -114,14 +114,15 @@ async fn preview(reconcile: &ReconcileContext<'_>, view: &View<'_>) -> Result<Pr
             list.push(PreviewBlocker::on_node(name, reason, message));
         }
     }
-    let mut lookups = Lookups::new(Freshness::Live);
+    let mut lookups = Lookups::new(reconcile, Freshness::Live);
     let pods = pod_findings(reconcile, &mut lookups, &selected).await?;
     let hint = (reconcile.owner.uid.clone(), pods.count);
     reconcile.context.hints.previewed_pods.learn(vec![hint]);
     blockers.extend(pods.blockers);
     warnings.extend(cordoned_by_administrator(reconcile, &selected));
     let (interrupted, evicted) = (pods.interrupted.on_one_node, pods.evicted.on_one_node);
-    warnings.extend(without_ready_pod(reconcile, &mut lookups.owners, interrupted, evicted).await?);
+    let surveyor = &mut lookups.surveyor;
+    warnings.extend(without_ready_pod(reconcile, surveyor, interrupted, evicted).await?);
     warnings.extend(pods.warnings);
     let blocker_count = signed(blockers.len());
     let warning_count = signed(warnings.len());
@@ -362,7 +363,7 @@ impl<'a> Workloads<'a> {
 
 async fn pod_findings<'a>(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     selected: &[(&'a String, &Node)],
 ) -> Result<PodFindings<'a>> {
     let context = reconcile.context;
@@ -443,7 +444,7 @@ fn missing_permission(error: &ApiError) -> Option<PreviewBlocker> {
 /// Pods are on one node and cannot leave it, or they have a single replica that has to move.
 async fn without_ready_pod<'a>(
     reconcile: &ReconcileContext<'_>,
-    owners: &mut Owners,
+    surveyor: &mut Surveyor<'_>,
     mut interrupted: BTreeMap<Workload, OnNode<'a>>,
     mut evicted: BTreeMap<Workload, OnNode<'a>>,
 ) -> Result<Vec<PreviewBlocker>> {
@@ -457,14 +458,14 @@ async fn without_ready_pod<'a>(
         });
     }
     let candidates = interrupted.keys().chain(evicted.keys()).cloned().collect();
-    let totals = ready_in_cluster(reconcile.context, owners, &candidates).await?;
+    let totals = ready_in_cluster(surveyor, &candidates).await?;
     for found in [&mut interrupted, &mut evicted] {
         found.retain(|workload, (_, ready)| totals.get(workload) <= Some(&*ready));
     }
     // If the Pod template names the node, the replacement of an evicted Pod returns to it. Only the
     // workload's own object shows that.
     for (workload, &(node, ready)) in evicted.iter().take(MAX_OWNERS_READ) {
-        let desired = owners.desired(reconcile.context, workload).await?;
+        let desired = surveyor.desired(workload).await?;
         if desired.is_bound_to(node) {
             interrupted.insert(workload.clone(), (node, ready));
         }

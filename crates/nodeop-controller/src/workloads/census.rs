@@ -17,15 +17,14 @@ use operator_runtime::api::Result;
 use operator_runtime::names::short_hash;
 
 use super::counts::{MissingReplicas, PodCounts};
-use super::owners::{Desired, Owners};
-use super::pods::{has_just_failed, is_crash_looping, is_finishing, is_steady, may_crash_again};
+use super::health::{Health, Proof, SurveyedPod};
+use super::owner::Desired;
 use super::read::is_ignored;
+use super::survey::{Scope, Surveyor};
 use super::unready::UnreadyPod;
-use super::visit::{self, unfinished};
 use super::workload::Workload;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::timeouts::workload_timeout;
 
 /// Maximum number of templates. Their counts take about 44 kB in the status.
 pub(crate) const MAX_TEMPLATES: usize = 4000;
@@ -100,11 +99,10 @@ struct Found {
 impl Census {
     /// Counts all Pods. Also returns whether templates were left out.
     pub(crate) async fn take(reconcile: &ReconcileContext<'_>) -> Result<(Self, bool)> {
-        let now = reconcile.now;
         let mut tallies: BTreeMap<String, Tally> = BTreeMap::new();
         let mut is_incomplete = false;
-        let count = |workload: Workload, pod: &Pod| {
-            if !is_counted(reconcile.context, &workload, pod) || is_finishing(pod) {
+        let count = |workload: Workload, pod: &SurveyedPod<'_>| {
+            if !is_counted(reconcile.context, &workload, pod) || pod.has_ended() {
                 return;
             }
             let id = template_id(reconcile, &workload, pod);
@@ -113,13 +111,15 @@ impl Census {
                 return;
             }
             let tally = tallies.entry(id).or_default();
-            if works(reconcile, pod) && is_steady(pod, now) && !is_crash_looping(pod, now) {
+            if pod.works(Proof::Settled) {
                 tally.ready += 1;
             } else {
                 tally.unready += 1;
             }
         };
-        visit::cluster(reconcile.context, count).await?;
+        Surveyor::for_pass(reconcile)
+            .visit(Scope::Cluster, count)
+            .await?;
         tallies.retain(|_, tally| tally.ready > 0);
         Ok((Self(tallies), is_incomplete))
     }
@@ -185,29 +185,25 @@ impl Census {
         }
         let context = reconcile.context;
         let mut found: BTreeMap<String, Found> = BTreeMap::new();
-        let count = |workload: Workload, pod: &Pod| {
+        let count = |workload: Workload, pod: &SurveyedPod<'_>| {
             let id = template_id(reconcile, &workload, pod);
             if is_counted(context, &workload, pod) && self.0.contains_key(&id) {
                 let template = found.entry(id).or_insert_with(|| Found::new(workload));
-                template.add(reconcile, pod, place(pod));
+                template.add(pod, place(pod));
             }
         };
-        let mut owners = Owners::default();
-        match (self.known_workloads(context), namespace) {
-            (Some(known), Some(namespace)) => {
-                let first = known
-                    .into_iter()
-                    .filter(|workload| workload.namespace == namespace)
-                    .take(MAX_NAMED)
-                    .collect();
-                visit::workloads(context, &mut owners, &first, count).await?;
-            }
-            (Some(known), None) => visit::workloads(context, &mut owners, &known, count).await?,
-            (None, Some(namespace)) => {
-                visit::namespace(context, namespace, &ListParams::default(), count).await?;
-            }
-            (None, None) => visit::cluster(context, count).await?,
+        let mut known = self.known_workloads(context);
+        if let (Some(known), Some(namespace)) = (&mut known, namespace) {
+            known.retain(|workload| workload.namespace == namespace);
+            *known = known.iter().take(MAX_NAMED).cloned().collect();
         }
+        let scope = match (&known, namespace) {
+            (Some(known), _) => Scope::Workloads(known),
+            (None, Some(namespace)) => Scope::Namespace(namespace, &ListParams::default()),
+            (None, None) => Scope::Cluster,
+        };
+        let mut surveyor = Surveyor::for_pass(reconcile);
+        surveyor.visit(scope, count).await?;
 
         let mut hints = Vec::new();
         let mut difference = Difference::default();
@@ -222,8 +218,8 @@ impl Census {
             }
             let workload = found.workload.to_string();
             if difference.short.len() < MAX_NAMED {
-                let desired = owners.desired(context, &found.workload).await?;
-                match found.into_short(desired, before) {
+                let desired = surveyor.desired(&found.workload).await?;
+                match found.into_short(&desired, before) {
                     Some(short) => difference.short.push(short),
                     None => continue,
                 }
@@ -246,21 +242,19 @@ impl Found {
         }
     }
 
-    fn add(&mut self, reconcile: &ReconcileContext<'_>, pod: &Pod, place: Place) {
-        let timeout = workload_timeout(&reconcile.node_op.spec);
-        let has_failed = place == Place::Rebooted
-            && has_just_failed(pod, reconcile.host_of(pod), timeout, reconcile.now);
-        if is_finishing(pod) && !has_failed {
+    fn add(&mut self, pod: &SurveyedPod<'_>, place: Place) {
+        let has_failed = place == Place::Rebooted && pod.health == Health::JustFailed;
+        if pod.has_ended() && !has_failed {
             return;
         }
-        if works(reconcile, pod) {
+        if pod.works(Proof::SurvivedCrash) {
             self.tally.ready += 1;
         } else if place == Place::Explained {
             self.has_explained_pod = true;
         } else {
             self.tally.unready += 1;
             self.example.get_or_insert_with(|| {
-                if pod.is_available() {
+                if pod.works(Proof::Ready) {
                     UnreadyPod::flapping(pod)
                 } else {
                     UnreadyPod::from_pod(pod)
@@ -270,12 +264,8 @@ impl Found {
     }
 
     /// Returns `None` if the owner wants no more Pods than are Ready.
-    fn into_short(self, desired: Desired, before: Tally) -> Option<ShortTemplate> {
-        let expected = match desired {
-            Desired::Nothing => 0,
-            Desired::Pods(wanted) => wanted.replicas.min(before.ready),
-            Desired::Unknown => before.ready,
-        };
+    fn into_short(self, desired: &Desired, before: Tally) -> Option<ShortTemplate> {
+        let expected = desired.expected(before.ready);
         if self.tally.ready >= expected {
             return None;
         }
@@ -292,7 +282,7 @@ impl Found {
     }
 }
 
-/// Returns those of these workloads that still have an unready Pod.
+/// Returns those of these workloads that still have a Pod that is unready or may crash again.
 pub(crate) async fn still_down(
     reconcile: &ReconcileContext<'_>,
     names: &[String],
@@ -303,21 +293,18 @@ pub(crate) async fn still_down(
         .filter_map(|name| name.clone().try_into().ok())
         .collect();
     let mut down = BTreeSet::new();
-    let note = unfinished(|workload, pod| {
-        if !pod.is_terminating() && !works(reconcile, pod) {
+    let note = |workload: Workload, pod: &SurveyedPod<'_>| {
+        if pod.is_unready() || pod.health == Health::Works(Proof::Ready) {
             down.insert(workload.to_string());
         }
-    });
-    visit::workloads(reconcile.context, &mut Owners::default(), &workloads, note).await?;
+    };
+    let mut surveyor = Surveyor::for_pass(reconcile);
+    surveyor.visit(Scope::Workloads(&workloads), note).await?;
     Ok(down.into_iter().collect())
 }
 
 fn is_counted(context: &Context, workload: &Workload, pod: &Pod) -> bool {
     !workload.is_daemon_set() && !is_ignored(context, workload) && !pod.is_terminating()
-}
-
-fn works(reconcile: &ReconcileContext<'_>, pod: &Pod) -> bool {
-    pod.is_available() && !may_crash_again(pod, reconcile.host_of(pod), reconcile.now)
 }
 
 /// Returns a hash of the workload and the template of a Pod. The images tell the templates of a

@@ -4,18 +4,20 @@
 //! [`PodCounts`].
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use api_types::PodExt as _;
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt as _;
 
-use super::pods::{Revisions, Runs, is_late, is_steady, may_crash_again, readiness_age, restarts};
+use super::health::{Proof, SurveyedPod, is_late, restarts};
+use super::ids::{Revisions, Runs};
+use super::owner::{Desired, Wanted};
 use super::record::RecordedWorkloads;
 use super::unready::{Cause, UnreadyPod};
 use super::workload::Workload;
+use crate::state::placement;
 
 /// Maximum number of upgraded nodes that fail at once because of another node's workloads. Without
 /// a limit, an outage of the application itself would fail every node that runs it.
@@ -38,6 +40,47 @@ pub(super) struct WorkloadCounts {
     pub runs: Runs,
 }
 
+impl WorkloadCounts {
+    /// Adds a workload that the node does not wait for.
+    pub(super) fn add_excused(&mut self, counted: &MissingReplicas) {
+        self.add_ready(counted, counted.expected.min(counted.pods.existing()));
+    }
+
+    /// Adds a workload that [may be short](MissingReplicas::may_be_short), now that its owner has
+    /// been read. The workload is missing replicas only if it still `matters`.
+    pub(super) fn add(
+        &mut self,
+        mut counted: MissingReplicas,
+        desired: &Desired,
+        node: &Node,
+        matters: impl Fn(&MissingReplicas) -> bool,
+    ) {
+        if desired.replicas().is_none() && counted.pods.existing() < counted.expected {
+            self.may_grow = Some(counted.workload.clone());
+        }
+        // The Pod without a node may belong to a stuck rollout, so it blames no node.
+        if desired.refusal().is_some() {
+            counted.pods.unready.remove(&Location::NoNode);
+        }
+        let expected = counted.expected_now(desired, node);
+        self.add_ready(&counted, expected);
+        if matters(&counted) && counted.pods.ready < expected {
+            self.missing_replicas.push(MissingReplicas {
+                expected,
+                ..counted
+            });
+        }
+    }
+
+    /// Counts the recorded Pods, except those that are missing of the number `expected_now`.
+    fn add_ready(&mut self, counted: &MissingReplicas, expected_now: u32) {
+        let missing = expected_now.saturating_sub(counted.pods.ready);
+        let ready = counted.expected.saturating_sub(missing);
+        self.ready = self.ready.saturating_add(ready);
+        self.newest_ready = least(self.newest_ready, counted.pods.newest_ready);
+    }
+}
+
 /// Where a Pod is, relative to the node whose workloads are counted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(
@@ -57,18 +100,6 @@ pub(super) enum Location {
     DisruptedNode,
     /// A node that is down or needs repair, which explains an unready Pod too.
     UnavailableNode,
-}
-
-/// What the state of a Pod is compared with.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Baseline<'a> {
-    /// The workloads before the drain.
-    pub record: &'a RecordedWorkloads,
-    /// The runs at the previous count.
-    pub runs: &'a Runs,
-    /// All Nodes, which say when they came up.
-    pub nodes: &'a BTreeMap<String, Arc<Node>>,
-    pub now: Timestamp,
 }
 
 /// Some Pods, usually those of one workload, counted by state.
@@ -124,37 +155,36 @@ pub(crate) struct ReadyPod {
 }
 
 impl PodCounts {
-    /// Counts a Pod.
-    pub(super) fn add(&mut self, pod: &Pod, location: Location, baseline: Baseline<'_>) {
-        let Baseline {
-            record,
-            runs,
-            nodes,
-            now,
-        } = baseline;
+    /// Counts a Pod. `record` has the workloads before the drain, and `runs` the runs at the
+    /// previous count.
+    pub(super) fn add(
+        &mut self,
+        pod: &SurveyedPod<'_>,
+        location: Location,
+        record: &RecordedWorkloads,
+        runs: &Runs,
+    ) {
         if pod.is_terminating() {
-            self.terminating += u32::from(!is_late(pod, now));
+            self.terminating += u32::from(!is_late(pod, pod.now));
             return;
         }
         self.revisions.add(pod);
         let has_restarted = location == Location::ThisNode && runs.is_interrupted(pod);
         self.has_restarted |= has_restarted;
-        let host = pod.node_name().and_then(|host| nodes.get(host));
-        let is_proven = !may_crash_again(pod, host.map(AsRef::as_ref), now);
-        let is_ready = match location {
+        let needed = match location {
             // The soak watches the Pods on this node, so they need not be steady yet.
-            Location::ThisNode => pod.is_available() && is_proven && !has_restarted,
-            Location::UpgradedNode(_) => is_steady(pod, now) && is_proven,
-            _ => pod.is_available(),
+            Location::ThisNode => Proof::SurvivedCrash,
+            Location::UpgradedNode(_) => Proof::Steady,
+            _ => Proof::Ready,
         };
-        if is_ready {
+        if pod.works(needed) && !has_restarted {
             self.recovered += u32::from(record.was_unready(pod));
-            self.add_ready(pod, &location, now);
+            self.add_ready(pod, &location);
             return;
         }
         let cause = Cause::from_pod(pod);
         if cause.is_normal_start() {
-            self.newest_starting = least(self.newest_starting, readiness_age(pod, now));
+            self.newest_starting = least(self.newest_starting, pod.readiness_age());
         }
         if record.was_unready(pod) && !has_restarted {
             self.already_unready += 1;
@@ -175,7 +205,7 @@ impl PodCounts {
                 least(self.first_unready_created.take(), pod.creation_timestamp());
         }
         if !is_upgraded || self.on_upgraded_nodes().count() < MAX_FAILED_UPGRADED_NODES {
-            let describe = if pod.is_available() && (has_restarted || restarts(pod) > 0) {
+            let describe = if pod.works(Proof::Ready) && (has_restarted || restarts(pod) > 0) {
                 UnreadyPod::flapping
             } else {
                 UnreadyPod::from_pod
@@ -186,11 +216,11 @@ impl PodCounts {
         }
     }
 
-    fn add_ready(&mut self, pod: &Pod, location: &Location, now: Timestamp) {
+    fn add_ready(&mut self, pod: &SurveyedPod<'_>, location: &Location) {
         let is_here = *location == Location::ThisNode;
         self.ready += 1;
         self.ready_here += u32::from(is_here);
-        self.newest_ready = least(self.newest_ready, readiness_age(pod, now));
+        self.newest_ready = least(self.newest_ready, pod.readiness_age());
         self.last_ready_created = self.last_ready_created.take().max(pod.creation_timestamp());
         let ready = ReadyPod {
             is_safe_from_drains: !is_here && *location != Location::DisruptedNode,
@@ -202,12 +232,12 @@ impl PodCounts {
     }
 
     /// Returns the number of Pods that are Ready, or are expected to become Ready.
-    pub(super) fn existing(&self) -> u32 {
+    fn existing(&self) -> u32 {
         self.ready + self.starting + self.unscheduled
     }
 
     /// Returns `true` if a Pod on the new image is not Ready, although a newer Pod is.
-    pub(super) fn has_overtaken_pod(&self) -> bool {
+    fn has_overtaken_pod(&self) -> bool {
         self.first_unready_created.is_some() && self.first_unready_created < self.last_ready_created
     }
 
@@ -260,6 +290,41 @@ pub(super) struct MissingReplicas {
 pub(super) type Evidence<'a> = (&'a MissingReplicas, Option<&'a UnreadyPod>);
 
 impl MissingReplicas {
+    /// Compares the Pods of a workload with its count in `record`, without asking its owner.
+    pub(super) fn new(workload: Workload, pods: PodCounts, record: &RecordedWorkloads) -> Self {
+        let mut expected = record.ready.get(&workload).copied().unwrap_or_default();
+        // A replica that has recovered since the claim must not hide one that the image has broken.
+        if pods.has_stopped_on_rebooted_node {
+            expected = expected.saturating_add(pods.recovered);
+        }
+        Self {
+            workload,
+            expected,
+            pods,
+        }
+    }
+
+    /// Returns `true` if only the owner can show that no replica is missing.
+    pub(super) fn may_be_short(&self, record: &RecordedWorkloads) -> bool {
+        // An autoscaler may answer a crashing replacement with a further Pod on the old image, and
+        // so restore the count. A stuck rollout looks the same, but had unready Pods at the claim.
+        let may_hide_failure = record.unready.is_empty() && self.pods.has_overtaken_pod();
+        self.pods.ready < self.expected || may_hide_failure
+    }
+
+    /// Returns how many Ready Pods the workload needs, given what its owner wants now.
+    fn expected_now(&self, desired: &Desired, node: &Node) -> u32 {
+        match desired {
+            Desired::Pods(Wanted {
+                daemon: Some(spec), ..
+            }) => u32::from(placement::admits_spec(node, spec, &[])).min(self.expected),
+            // The owner cannot be read, so assume that it wants as many Pods as it has.
+            Desired::Unknown => self.pods.existing().min(self.expected),
+            // If the recorded number is Ready, a Pod of a scale-up may hide one that is not.
+            _ => desired.expected(self.expected.max(self.pods.ready + 1)),
+        }
+    }
+
     pub(super) fn is_unready_on_upgraded_node(&self) -> bool {
         self.pods.is_unready_on_upgraded_node()
     }

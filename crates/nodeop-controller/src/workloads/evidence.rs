@@ -12,24 +12,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::PodExt as _;
 use api_types::nodeop::{ImageEvidence, MAX_ROLLBACKS_ON_SUSPICION, NodeOp, NodeStatus};
 use api_types::nodeopupgrade::NodeOpUpgradeStatus;
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 
-use self::verdict::{Host, PodHealth, Tally};
+use self::verdict::{Host, Tally};
 use super::counts::Evidence;
-use super::owners::{Desired, Owners};
+use super::health::SurveyedPod;
 use super::read::is_ignored;
 use super::record::{RecordedWorkloads, raise};
+use super::survey::{Scope, Surveyor};
 use super::unready::UnreadyPod;
-use super::visit;
 use super::workload::{ReadyCounts, Workload};
 use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
-use crate::state::timeouts::{SETTLE_TIME, min_ready, workload_timeout};
+use crate::state::timeouts::{SETTLE_TIME, min_ready};
 
 /// Maximum number of workloads that a failed node records, and that a rollback judges.
 const MAX_WORKLOADS: usize = 3;
@@ -172,30 +172,19 @@ pub(super) async fn judge(
         return Ok(Judgment::Done);
     };
     let (spec, now) = (&reconcile.node_op.spec, reconcile.now);
-    let timeout = workload_timeout(spec);
+    let mut surveyor = Surveyor::for_pass(reconcile);
     let record = RecordedWorkloads::from_node(node);
     let mut evidence = ImageEvidence::default();
     let mut is_settled = true;
     for (workload, &count) in &upgrade.workloads {
         let mut tally = Tally::new(upgrade.failed_on(workload));
-        let add = |_: Workload, pod: &Pod| {
-            // A standby, or a Pod with a broken template, is not Ready on any image.
-            let is_excused = record.was_unready(pod) && !pod.is_available();
-            if !is_excused
-                && let Some(health) = PodHealth::new(pod, reconcile.host_of(pod), timeout, now)
-            {
-                let host = pod.node_name().unwrap_or_default();
-                tally.add(host, upgrade.host(reconcile, name(node), host), health);
-            }
+        let add = |_: Workload, pod: &SurveyedPod<'_>| {
+            let host = upgrade.host(reconcile, name(node), pod.node_name().unwrap_or_default());
+            tally.add(pod, host, &record);
         };
-        let mut owners = Owners::default();
         let only = BTreeSet::from([workload.clone()]);
-        visit::workloads(reconcile.context, &mut owners, &only, add).await?;
-        let needed = match owners.desired(reconcile.context, workload).await? {
-            Desired::Nothing => 0,
-            Desired::Pods(wanted) => count.min(wanted.replicas),
-            Desired::Unknown => count,
-        };
+        surveyor.visit(Scope::Workloads(&only), add).await?;
+        let needed = surveyor.desired(workload).await?.expected(count);
         is_settled &= tally.is_settled();
         let (verdict, hosts) = tally.verdict(needed);
         evidence.verdict = evidence.verdict.max(verdict);

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::Result;
 
-use super::pods::Runs;
+use super::ids::Runs;
 use super::read::count_workloads;
 use super::record::RecordedWorkloads;
 use crate::annotations::repair::{has_cordon_of_failure, needs_repair};

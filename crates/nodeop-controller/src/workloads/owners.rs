@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
-use k8s_openapi::api::core::v1::{PodSpec, PodTemplateSpec};
+use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::Resource;
 use operator_runtime::api::Result;
 use operator_runtime::names::truncate;
 use operator_runtime::untrusted;
 
+use super::owner::{Desired, Wanted};
 use super::workload::Workload;
 use crate::context::{Context, READS_IN_FLIGHT};
 use crate::state::label_query::LabelQuery;
@@ -22,47 +23,6 @@ const MAX_OWNERS: usize = 4000;
 /// Maximum size of the error that a Deployment gets for its new Pods, in bytes.
 const MAX_REFUSAL_BYTES: usize = 1024;
 
-/// What the owner of a workload's Pods asks for now.
-#[derive(Clone, Debug)]
-pub(crate) enum Desired {
-    /// The owner has been deleted, even if a finalizer still keeps it.
-    Nothing,
-    Pods(Wanted),
-    /// The owner is unreadable, or is a custom resource, which the controller has no permission to
-    /// read.
-    Unknown,
-}
-
-/// The Pods that an owner asks for.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Wanted {
-    /// A DaemonSet asks for one, on each node that it selects.
-    pub replicas: u32,
-    /// The node that the Pod template names.
-    pub node: Option<String>,
-    /// How many Pods a StatefulSet reports as Ready.
-    pub reported_ready: u32,
-    /// The error that a Deployment gets for its new Pods.
-    pub refusal: Option<String>,
-    /// The Pod template of a DaemonSet, which selects its nodes.
-    pub daemon: Option<Box<PodSpec>>,
-}
-
-impl Desired {
-    pub(crate) fn may_have_several_replicas(&self) -> bool {
-        match self {
-            Self::Nothing => false,
-            Self::Pods(wanted) => wanted.replicas > 1,
-            Self::Unknown => true,
-        }
-    }
-
-    /// Returns `true` if the Pod template names the node, so that its Pods bypass the scheduler.
-    pub(crate) fn is_bound_to(&self, node: &str) -> bool {
-        matches!(self, Self::Pods(wanted) if wanted.node.as_deref() == Some(node))
-    }
-}
-
 #[derive(Debug)]
 struct Found {
     desired: Desired,
@@ -70,28 +30,20 @@ struct Found {
     query: Option<LabelQuery>,
 }
 
-/// The owners that one decision has read. The next decision starts with none, so it sees a
-/// scale-down or a new selector.
+/// The owners that a `Surveyor` has read.
 #[derive(Debug, Default)]
-pub(crate) struct Owners(BTreeMap<Workload, Found>);
+pub(super) struct Owners(BTreeMap<Workload, Found>);
 
 impl Owners {
-    /// Returns what the owner of a workload asks for.
-    pub(crate) async fn desired(
-        &mut self,
-        context: &Context,
-        workload: &Workload,
-    ) -> Result<Desired> {
-        self.read(context, &BTreeSet::from([workload.clone()]))
-            .await?;
-        Ok(self
-            .0
+    /// Returns what an owner that was read asks for.
+    pub(super) fn desired(&self, workload: &Workload) -> Desired {
+        self.0
             .get(workload)
-            .map_or(Desired::Unknown, |found| found.desired.clone()))
+            .map_or_default(|found| found.desired.clone())
     }
 
     /// Reads the owners of these workloads, unless they are known.
-    pub(crate) async fn read(
+    pub(super) async fn read(
         &mut self,
         context: &Context,
         workloads: &BTreeSet<Workload>,
@@ -145,14 +97,14 @@ fn deployment(mut owner: Deployment) -> Found {
         .and_then(|condition| condition.message);
     let wanted = Wanted {
         refusal: refusal.map(|message| truncate(&message, MAX_REFUSAL_BYTES)),
-        ..Wanted::new(owner.spec.replicas, Some(&owner.spec.template))
+        ..pods(owner.spec.replicas, Some(&owner.spec.template))
     };
     Found::new(&owner, &owner.spec.selector, wanted)
 }
 
 fn replica_set(mut owner: ReplicaSet) -> Found {
     let template = owner.spec.template.take();
-    let wanted = Wanted::new(owner.spec.replicas, template.as_ref());
+    let wanted = pods(owner.spec.replicas, template.as_ref());
     Found::new(&owner, &owner.spec.selector, wanted)
 }
 
@@ -160,25 +112,23 @@ fn stateful_set(mut owner: StatefulSet) -> Found {
     let ready = owner.status.take().and_then(|status| status.ready_replicas);
     let wanted = Wanted {
         reported_ready: u32::try_from(ready.unwrap_or_default()).unwrap_or_default(),
-        ..Wanted::new(owner.spec.replicas, Some(&owner.spec.template))
+        ..pods(owner.spec.replicas, Some(&owner.spec.template))
     };
     Found::new(&owner, &owner.spec.selector, wanted)
 }
 
 fn daemon_set(mut owner: DaemonSet) -> Found {
-    let mut wanted = Wanted::new(None, Some(&owner.spec.template));
+    let mut wanted = pods(None, Some(&owner.spec.template));
     let spec = owner.spec.template.spec.take().unwrap_or_default();
     wanted.daemon = Some(Box::new(spec));
     Found::new(&owner, &owner.spec.selector, wanted)
 }
 
-impl Wanted {
-    fn new(replicas: Option<i32>, template: Option<&PodTemplateSpec>) -> Self {
-        Self {
-            replicas: u32::try_from(replicas.unwrap_or(1)).unwrap_or_default(),
-            node: template.and_then(|template| template.spec.as_ref()?.node_name.clone()),
-            ..Self::default()
-        }
+fn pods(replicas: Option<i32>, template: Option<&PodTemplateSpec>) -> Wanted {
+    Wanted {
+        replicas: u32::try_from(replicas.unwrap_or(1)).unwrap_or_default(),
+        node: template.and_then(|template| template.spec.as_ref()?.node_name.clone()),
+        ..Wanted::default()
     }
 }
 

@@ -19,7 +19,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::pods::{pod_id, revision_id};
+use super::ids::{pod_id, revision_id};
 use super::unready::Cause;
 use super::workload::{ReadyCounts, Workload};
 use crate::state::observed::annotation;

@@ -8,7 +8,7 @@ use operator_runtime::api::Result;
 use super::before_command::{DrainState, ReplacementAction, Situation, Wait, releases_second_wave};
 use super::counts::{MissingReplicas, WorkloadCounts};
 use super::fail_nodes::{self, Suspect};
-use super::pods::Runs;
+use super::ids::Runs;
 use super::record::RecordedWorkloads;
 use super::timer::WaitTimer;
 use super::workload::Workload;

@@ -19,26 +19,23 @@
 //!   would stop every drain.
 //! - The owner's wish alone is not enough either, because a quota may never have allowed it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_types::PodExt as _;
 use futures::{TryStreamExt as _, future};
-use k8s_openapi::api::core::v1::{Event, Node, Pod};
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::{Event, Node};
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use operator_runtime::api::{Result, unless_changed};
 use operator_runtime::text::one_line;
 
-use super::counts::least;
+use super::health::SurveyedPod;
 use super::inventory;
-use super::owners::{Desired, FAILED_CREATE, Owners};
-use super::pods::{is_finishing, is_steady, may_crash_again};
+use super::owners::FAILED_CREATE;
 use super::read::is_ignored;
 use super::record::{RecordedWorkloads, raise};
-use super::unready::Cause;
-use super::visit;
+use super::replicas::Replicas;
+use super::survey::Surveyor;
 use super::workload::{ReadyCounts, Workload};
 use crate::annotations::claims::claimed_by;
 use crate::annotations::repair::needs_repair;
@@ -51,89 +48,8 @@ use crate::state::observed::name;
 use crate::state::reason::WaitReason;
 use crate::state::text::sentences;
 
-/// Age up to which a Pod counts as new. This is the default of `workloadTimeoutSeconds`.
-const NEW_POD: SignedDuration = SignedDuration::from_mins(10);
 /// Maximum size of Kubernetes' message about a refused Pod, in bytes.
 const MAX_REFUSAL_BYTES: usize = 220;
-
-/// The Pods of a workload in the whole cluster.
-#[derive(Debug, Default)]
-struct Replicas {
-    /// The Pods that are Ready, and not just between two crashes.
-    ready: u32,
-    /// The Pods in any state, except those that have ended and are only kept for their logs. A
-    /// StatefulSet does not replace a terminating Pod, and that is no refusal.
-    existing: u32,
-    /// How many of these were not Ready before the drain either, and so replace nothing.
-    already_unready: u32,
-    /// The age of the newest Pod.
-    newest: Option<SignedDuration>,
-    /// `true` if a new Pod is starting without an error.
-    is_starting: bool,
-    /// What the owner asks for. `None` if that does not matter, or cannot be read.
-    desired: Option<u32>,
-    /// The error that a Deployment gets for its new Pods.
-    refusal: Option<String>,
-    /// The first Pod that is not Ready, for which an ordered StatefulSet waits.
-    unready: Option<String>,
-}
-
-impl Replicas {
-    fn add(&mut self, pod: &Pod, host: Option<&Node>, was_unready: bool, now: Timestamp) {
-        if is_finishing(pod) && !pod.is_terminating() {
-            return;
-        }
-        let age = pod
-            .creation_timestamp()
-            .map(|time| now.duration_since(time.0));
-        self.existing += 1;
-        self.newest = least(self.newest, age);
-        if !pod.is_available() && !pod.is_terminating() {
-            self.unready.get_or_insert_with(|| pod.name_any());
-        }
-        if is_steady(pod, now) && !may_crash_again(pod, host, now) {
-            self.ready += 1;
-        } else if was_unready && !pod.is_available() {
-            self.already_unready += 1;
-        } else if !pod.is_terminating() && is_new(age) {
-            self.is_starting |= !pod.is_available() && Cause::from_pod(pod).is_normal_start();
-        }
-    }
-
-    /// Returns the number of Pods that are Ready, or may become so.
-    fn usable(&self) -> u32 {
-        if self.is_stuck() {
-            self.ready
-        } else {
-            self.existing - self.already_unready
-        }
-    }
-
-    /// Returns `true` if Kubernetes refuses new Pods, and an existing one does not start either.
-    fn is_stuck(&self) -> bool {
-        self.refusal.is_some() && self.unready.is_some() && !self.is_starting
-    }
-
-    /// Returns `true` if there are fewer Pods than both `count` and the owner want.
-    fn lacks_pod(&self, count: u32) -> bool {
-        let existing = if self.is_stuck() {
-            self.ready
-        } else {
-            self.existing
-        };
-        self.usable() < count && self.desired.is_some_and(|desired| existing < desired)
-    }
-
-    /// Returns `true` if as many Pods are Ready as `count` or the owner wants. An owner that cannot
-    /// be read is assumed to want the Pods that it has.
-    fn is_whole(&self, count: u32) -> bool {
-        self.ready >= count.min(self.desired.unwrap_or(self.usable()))
-    }
-}
-
-fn is_new(age: Option<SignedDuration>) -> bool {
-    age.is_some_and(|age| age < NEW_POD)
-}
 
 /// A workload that has fewer Pods than before a disruption, and fewer than its owner wants.
 #[derive(Debug)]
@@ -289,17 +205,8 @@ pub(crate) async fn find(
     let is_in_progress = |node: &Node| claimed_by(node).is_some() && name(node) != name(own);
     records.sort_by_key(|(node, _)| !is_in_progress(node));
 
-    let has_fewer_pods = |replicas: &Replicas, count| {
-        let has_broken_pod = replicas.unready.is_some() && !replicas.is_starting;
-        replicas.usable() < count || (has_broken_pod && replicas.ready < count)
-    };
-    let counted = count(
-        reconcile.context,
-        &reconcile.nodes,
-        &records,
-        has_fewer_pods,
-    )
-    .await?;
+    let (context, nodes) = (reconcile.context, &reconcile.nodes);
+    let counted = count(context, nodes, &records, Replicas::may_lack_pod).await?;
     let lacking = records
         .iter()
         .flat_map(|(node, counts)| counts.iter().map(move |count| (*node, count)))
@@ -310,17 +217,17 @@ pub(crate) async fn find(
                 node: name(node).to_owned(),
                 is_node_in_progress: is_in_progress(node),
                 existing: replicas.usable(),
-                expected: count.min(replicas.desired.unwrap_or(count)),
+                expected: replicas.desired.expected(count),
                 is_starting: replicas.is_starting,
                 unready: replicas.unready.clone(),
-                refusal: replicas.refusal.clone(),
+                refusal: replicas.desired.refusal().map(str::to_owned),
             })
         });
     let Some(shortfall) = lacking else {
         return Ok(None);
     };
     // With `watchNamespaces`, the controller may not list the Events of other namespaces.
-    let refusal = last_refusal(reconcile.context, &shortfall.workload)
+    let refusal = last_refusal(context, &shortfall.workload)
         .await
         .inspect_err(|error| tracing::debug!(%error, "failed to read why a pod is missing"))
         .unwrap_or_default()
@@ -342,12 +249,11 @@ pub(crate) async fn review(context: &Context) -> Result<BTreeMap<String, usize>>
         .map(|node| (node.as_ref(), RecordedWorkloads::from_node(node).short))
         .filter(|(_, counts)| !counts.is_empty())
         .collect();
-    let has_fewer_ready = |replicas: &Replicas, count| replicas.ready < count;
-    let counted = count(context, &nodes, &records, has_fewer_ready).await?;
+    let counted = count(context, &nodes, &records, Replicas::may_lack_ready_pod).await?;
     let mut remaining = BTreeMap::new();
     for (node, _) in records {
         let before = RecordedWorkloads::from_node(node);
-        let after = reviewed(&before, &counted);
+        let after = before.reviewed(&counted);
         if !after.short.is_empty() {
             remaining.insert(node.name_any(), after.short.len());
         }
@@ -364,34 +270,6 @@ pub(crate) async fn review(context: &Context) -> Result<BTreeMap<String, usize>>
     Ok(remaining)
 }
 
-/// Returns a record without the counts that have been reached. Pure.
-fn reviewed(
-    record: &RecordedWorkloads,
-    counted: &BTreeMap<Workload, Replicas>,
-) -> RecordedWorkloads {
-    let short: Vec<(&Workload, u32, &Replicas)> = record
-        .short
-        .iter()
-        .filter_map(|(workload, count)| Some((workload, *count, counted.get(workload)?)))
-        .filter(|(_, count, replicas)| !replicas.is_whole(*count))
-        .collect();
-    RecordedWorkloads {
-        short: short
-            .iter()
-            .map(|&(workload, count, _)| (workload.clone(), count))
-            .collect(),
-        unreplaced: short
-            .iter()
-            .filter(|(workload, count, replicas)| {
-                replicas.lacks_pod(*count)
-                    || (record.unreplaced.contains(*workload) && is_new(replicas.newest))
-            })
-            .map(|&(workload, ..)| workload.clone())
-            .collect(),
-        ..record.clone()
-    }
-}
-
 /// Counts the Pods of the workloads in `records` that are not ignored. What an owner wants counts
 /// only if `needs_owner` says so for the workload's highest count.
 async fn count(
@@ -400,40 +278,22 @@ async fn count(
     records: &[(&Node, ReadyCounts)],
     needs_owner: impl Fn(&Replicas, u32) -> bool,
 ) -> Result<BTreeMap<Workload, Replicas>> {
-    let now = context.requests.now();
     let mut all = RecordedWorkloads::default();
     for (node, counts) in records.iter().filter(|(_, counts)| !counts.is_empty()) {
         raise(&mut all.ready, counts.clone());
         all.unready
             .extend(RecordedWorkloads::from_node(node).unready);
     }
-    let mut counted: BTreeMap<Workload, Replicas> = all
-        .ready
-        .keys()
-        .filter(|workload| !is_ignored(context, workload))
-        .map(|workload| (workload.clone(), Replicas::default()))
-        .collect();
-    let workloads: BTreeSet<Workload> = counted.keys().cloned().collect();
-    let add = |workload: Workload, pod: &Pod| {
-        if let Some(replicas) = counted.get_mut(&workload) {
-            let host = pod.node_name().and_then(|host| nodes.get(host));
-            replicas.add(pod, host.map(AsRef::as_ref), all.was_unready(pod), now);
-        }
-    };
-    let mut owners = Owners::default();
-    visit::workloads(context, &mut owners, &workloads, add).await?;
+    all.ready
+        .retain(|workload, _| !is_ignored(context, workload));
+    let workloads = all.ready.keys().cloned().collect();
+    let mut surveyor = Surveyor::without_timeout(context, nodes, context.requests.now());
+    let add = |replicas: &mut Replicas, pod: &SurveyedPod<'_>| replicas.add(pod, &all);
+    let mut counted = surveyor.tally(&workloads, add).await?;
     for (workload, &count) in &all.ready {
-        if let Some(replicas) = counted.get_mut(workload)
-            && needs_owner(replicas, count)
-        {
-            replicas.desired = match owners.desired(context, workload).await? {
-                Desired::Nothing => Some(0),
-                Desired::Pods(wanted) => {
-                    replicas.refusal = wanted.refusal;
-                    Some(wanted.replicas)
-                }
-                Desired::Unknown => None,
-            };
+        let replicas = counted.entry(workload.clone()).or_default();
+        if needs_owner(replicas, count) {
+            replicas.desired = surveyor.desired(workload).await?;
         }
     }
     Ok(counted)

@@ -13,7 +13,7 @@ use super::after_reboot::{Cluster, Wait, WorkloadAction};
 use super::counts::MissingReplicas;
 use super::evidence::{self, Judgment};
 use super::fail_nodes::{self, Afterward, StepVerdict};
-use super::pods::Runs;
+use super::ids::Runs;
 use super::record::RecordedWorkloads;
 use super::timer::WaitTimer;
 use super::workload::Workload;

@@ -1,9 +1,11 @@
 //! Counts for the tests of the two waits.
 
+use k8s_openapi::jiff::SignedDuration;
 use serde_json::json;
 
-use super::counts::{Baseline, Location, MissingReplicas, PodCounts, WorkloadCounts};
-use super::pods::Runs;
+use super::counts::{Location, MissingReplicas, PodCounts, WorkloadCounts};
+use super::health::SurveyedPod;
+use super::ids::Runs;
 use super::record::RecordedWorkloads;
 use super::timer::WaitTimer;
 use super::workload::Workload;
@@ -41,13 +43,9 @@ pub(super) fn absent(name: &str) -> MissingReplicas {
 pub(super) fn unready(name: &str, location: Location) -> MissingReplicas {
     let mut missing = absent(name);
     let pod = as_read(&json!({"metadata": {"name": "pod"}}));
-    let baseline = Baseline {
-        record: &RecordedWorkloads::default(),
-        runs: &Runs::default(),
-        nodes: &[].into(),
-        now: at(0),
-    };
-    missing.pods.add(&pod, location, baseline);
+    let pod = SurveyedPod::new(&pod, None, SignedDuration::from_secs(TIMEOUT), at(0));
+    let (record, runs) = (RecordedWorkloads::default(), Runs::default());
+    missing.pods.add(&pod, location, &record, &runs);
     missing
 }
 

@@ -65,6 +65,11 @@ impl Cause {
         }
     }
 
+    /// Returns `true` if the image of a container cannot be pulled.
+    pub(super) fn lacks_image(&self) -> bool {
+        matches!(self, Self::NoImage(_))
+    }
+
     /// Returns `true` for an error that keeps a container from running at all.
     pub(super) fn prevents_start(&self) -> bool {
         matches!(self, Self::NoImage(_) | Self::NotCreated(_))
@@ -138,7 +143,7 @@ impl UnreadyPod {
 
     /// Returns `true` if the image of a container cannot be pulled.
     pub(super) fn lacks_image(&self) -> bool {
-        matches!(self.cause, Cause::NoImage(_))
+        self.cause.lacks_image()
     }
 
     /// Returns the next step that fits the cause.

@@ -4,13 +4,11 @@ use std::collections::BTreeSet;
 
 use api_types::nodeop::ImageVerdict;
 use api_types::{NodeExt as _, PodExt as _};
-use k8s_openapi::api::core::v1::{Node, Pod};
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Node;
 
-use crate::workloads::pods::{
-    has_just_failed, is_finishing, is_steady, may_crash_again, readiness_age, restarts,
-};
-use crate::workloads::unready::{Cause, UnreadyPod};
+use crate::workloads::health::{Health, Proof, SurveyedPod, restarts};
+use crate::workloads::record::RecordedWorkloads;
+use crate::workloads::unready::Cause;
 
 /// What the node of a Pod runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,54 +20,17 @@ pub(super) enum Host {
     PreviousImage,
 }
 
-/// Whether a Pod works.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PodHealth {
-    /// The Pod has worked since it was created.
-    Works,
-    /// An outage elsewhere may have ended meanwhile, so the Pod proves less.
-    WorksAfterRestart,
-    /// The Pod is starting, or is Ready but may be about to crash.
-    Unsettled,
-    Broken,
-    /// The Pod never restarts, as that of a virtual machine, and has ended with an error.
-    JustFailed,
-    /// The Pod is unscheduled or lacks its own image, or its node is down.
-    CannotRun,
-}
-
-impl PodHealth {
-    /// Returns `None` for a Pod that says nothing any more.
-    ///
-    /// A Pod that shows no error is broken once it has used half of the workload `timeout`. The
-    /// rollback has then waited for it, because the drain has created it before the reboot.
-    pub(super) fn new(
-        pod: &Pod,
-        host: Option<&Node>,
-        timeout: SignedDuration,
-        now: Timestamp,
-    ) -> Option<Self> {
-        if pod.is_terminating() || is_finishing(pod) {
-            return has_just_failed(pod, host, timeout, now).then_some(Self::JustFailed);
-        }
-        Some(
-            if !host.is_some_and(Node::is_ready) || UnreadyPod::from_pod(pod).lacks_image() {
-                Self::CannotRun
-            } else if !pod.is_available() {
-                let is_late = readiness_age(pod, now) >= Some(timeout / 2);
-                if is_late || !Cause::from_pod(pod).is_normal_start() {
-                    Self::Broken
-                } else {
-                    Self::Unsettled
-                }
-            } else if !is_steady(pod, now) || may_crash_again(pod, host, now) {
-                Self::Unsettled
-            } else if restarts(pod) == 0 {
-                Self::Works
-            } else {
-                Self::WorksAfterRestart
-            },
-        )
+/// Returns the health of a Pod, as far as it says something about the image of its node.
+///
+/// A Pod that shows no error is broken once it has used half of the workload timeout. The rollback
+/// has then waited for it, because the drain has created it before the reboot.
+fn as_evidence(pod: &SurveyedPod<'_>) -> Health {
+    match pod.health {
+        Health::Leaving | Health::JustFailed | Health::Ended => pod.health,
+        _ if !pod.host.is_some_and(Node::is_ready) => Health::CannotRun,
+        Health::Works(_) if Cause::from_pod(pod).lacks_image() => Health::CannotRun,
+        Health::Starting if pod.readiness_age() >= Some(pod.timeout / 2) => Health::Broken,
+        health => health,
     }
 }
 
@@ -88,6 +49,7 @@ pub(super) struct Tally<'a> {
     just_failed_on: BTreeSet<String>,
     /// `true` if a Pod works on the image, or has a problem that the image does not explain.
     speaks_for_image: bool,
+    /// `true` if a Pod is starting, or is Ready but may be about to crash.
     has_unsettled_pod: bool,
 }
 
@@ -99,14 +61,25 @@ impl<'a> Tally<'a> {
         }
     }
 
-    /// Counts a Pod on the node `name`.
-    pub(super) fn add(&mut self, name: &str, host: Host, health: PodHealth) {
-        use PodHealth::{Broken, CannotRun, JustFailed, Unsettled, Works, WorksAfterRestart};
+    /// Counts a Pod whose node runs `host`. `record` is that of the node that is rolled back.
+    pub(super) fn add(&mut self, pod: &SurveyedPod<'_>, host: Host, record: &RecordedWorkloads) {
+        // A standby, or a Pod with a broken template, is not Ready on any image.
+        if pod.works(Proof::Ready) || !record.was_unready(pod) {
+            let name = pod.node_name().unwrap_or_default();
+            self.count(name, host, as_evidence(pod), restarts(pod));
+        }
+    }
+
+    fn count(&mut self, name: &str, host: Host, health: Health, restarts: i64) {
+        use Health::{Broken, CannotRun, Ended, JustFailed, Leaving, Starting, Works};
         match (host, health) {
-            (_, Unsettled) => self.has_unsettled_pod = true,
-            (Host::PreviousImage, Works | WorksAfterRestart) => {
+            (_, Starting | Works(Proof::Ready | Proof::SurvivedCrash)) => {
+                self.has_unsettled_pod = true;
+            }
+            (Host::PreviousImage, Works(_)) => {
                 self.working += 1;
-                self.has_witness |= health == Works && self.failed_on.contains(name);
+                // A Pod that has restarted proves less: an outage elsewhere may have ended since.
+                self.has_witness |= restarts == 0 && self.failed_on.contains(name);
             }
             (Host::Completed, Broken) => {
                 self.broken_on.insert(name.to_owned());
@@ -115,8 +88,8 @@ impl<'a> Tally<'a> {
                 self.just_failed_on.insert(name.to_owned());
             }
             // A failed node has a rollback of its own.
-            (Host::NewImage, Broken | JustFailed) => {}
-            (Host::Completed | Host::NewImage, Works | WorksAfterRestart)
+            (Host::NewImage, Broken | JustFailed) | (_, Leaving | Ended) => {}
+            (Host::Completed | Host::NewImage, Works(_))
             | (Host::PreviousImage, Broken | JustFailed)
             | (_, CannotRun) => self.speaks_for_image = true,
         }
@@ -152,18 +125,28 @@ impl<'a> Tally<'a> {
 #[cfg(test)]
 mod tests {
     use api_types::nodeop::ImageVerdict::*;
+    use k8s_openapi::jiff::SignedDuration;
     use serde_json::{Value, json};
 
     use super::Host::*;
-    use super::PodHealth::*;
     use super::*;
     use crate::testing::{as_read, at};
 
+    /// The health of a Pod, and its restarts.
+    type State = (Health, i64);
+
+    const WORKS: State = (Health::Works(Proof::Steady), 0);
+    const RESTARTED: State = (Health::Works(Proof::Steady), 1);
+    const UNSETTLED: State = (Health::Works(Proof::SurvivedCrash), 0);
+    const BROKEN: State = (Health::Broken, 0);
+    const JUST_FAILED: State = (Health::JustFailed, 0);
+    const CANNOT_RUN: State = (Health::CannotRun, 0);
+
     /// Judges a workload that needs two Pods.
-    fn judge(failed_on: &[&str], pods: &[(&str, Host, PodHealth)]) -> (ImageVerdict, Vec<String>) {
+    fn judge(failed_on: &[&str], pods: &[(&str, Host, State)]) -> (ImageVerdict, Vec<String>) {
         let mut tally = Tally::new(failed_on.iter().copied().collect());
-        for &(name, host, health) in pods {
-            tally.add(name, host, health);
+        for &(name, host, (health, restarts)) in pods {
+            tally.count(name, host, health, restarts);
         }
         let (verdict, hosts) = tally.verdict(2);
         (verdict, Vec::from_iter(hosts))
@@ -171,13 +154,13 @@ mod tests {
 
     #[test]
     fn one_pod_can_speak_for_image() {
-        let broken = ("a", Completed, Broken);
+        let broken = ("a", Completed, BROKEN);
         for pod in [
-            ("b", Completed, Works),
-            ("b", NewImage, WorksAfterRestart),
-            ("b", PreviousImage, Broken),
-            ("", PreviousImage, CannotRun),
-            ("b", Completed, CannotRun),
+            ("b", Completed, WORKS),
+            ("b", NewImage, RESTARTED),
+            ("b", PreviousImage, BROKEN),
+            ("", PreviousImage, CANNOT_RUN),
+            ("b", Completed, CANNOT_RUN),
         ] {
             assert_eq!(
                 judge(&["c"], &[broken, pod]),
@@ -190,16 +173,16 @@ mod tests {
     #[test]
     fn only_completed_hosts_of_broken_pods_follow() {
         let pods = [
-            ("a", Completed, Broken),
-            ("b", NewImage, Broken),
-            ("c", PreviousImage, Works),
+            ("a", Completed, BROKEN),
+            ("b", NewImage, BROKEN),
+            ("c", PreviousImage, WORKS),
         ];
         assert_eq!(judge(&["c"], &pods), (StillBroken, vec!["a".to_owned()]));
     }
 
     #[test]
     fn failed_pod_counts_until_it_is_replaced() {
-        let (failed, working) = (("a", Completed, JustFailed), ("c", PreviousImage, Works));
+        let (failed, working) = (("a", Completed, JUST_FAILED), ("c", PreviousImage, WORKS));
         assert_eq!(judge(&["c"], &[failed, working]).0, StillBroken);
         assert_eq!(judge(&["c"], &[failed, working, working]).0, Recovered);
     }
@@ -207,13 +190,13 @@ mod tests {
     #[test]
     fn proof_needs_two_machines_and_witness() {
         for (failed_on, host, health, expected) in [
-            (&["a", "b"][..], "a", Works, Proven),
-            (&["a"], "a", Works, Recovered),
-            (&["a", "b"], "d", Works, Recovered),
-            (&["a", "b"], "a", WorksAfterRestart, Recovered),
-            (&["a", "b"], "a", Unsettled, Inconclusive),
+            (&["a", "b"][..], "a", WORKS, Proven),
+            (&["a"], "a", WORKS, Recovered),
+            (&["a", "b"], "d", WORKS, Recovered),
+            (&["a", "b"], "a", RESTARTED, Recovered),
+            (&["a", "b"], "a", UNSETTLED, Inconclusive),
         ] {
-            let pods = [(host, PreviousImage, health), ("c", PreviousImage, Works)];
+            let pods = [(host, PreviousImage, health), ("c", PreviousImage, WORKS)];
             assert_eq!(judge(failed_on, &pods).0, expected, "{pods:?}");
         }
     }
@@ -225,6 +208,7 @@ mod tests {
 
     #[test]
     fn pod_is_broken_by_error_or_after_wait() {
+        use Health::{Broken, CannotRun, Starting, Works};
         let ready =
             |status| json!([{"type": "Ready", "status": status, "lastTransitionTime": at(0)}]);
         let node: Node = as_read(&json!({"status": {"conditions": ready("True")}}));
@@ -238,12 +222,13 @@ mod tests {
                     "containerStatuses": [container],
                 },
             }));
-            PodHealth::new(&pod, Some(&node), SignedDuration::from_mins(10), at(second)).unwrap()
+            let timeout = SignedDuration::from_mins(10);
+            as_evidence(&SurveyedPod::new(&pod, Some(&node), timeout, at(second)))
         };
         let running = || json!({"running": {}});
-        assert_eq!(health("True", running(), 1), Unsettled);
-        assert_eq!(health("True", running(), 60), Works);
-        assert_eq!(health("False", running(), 60), Unsettled);
+        assert_eq!(health("True", running(), 1), Works(Proof::SurvivedCrash));
+        assert_eq!(health("True", running(), 60), Works(Proof::Settled));
+        assert_eq!(health("False", running(), 60), Starting);
         assert_eq!(health("False", waiting("ContainerCreating"), 600), Broken);
         assert_eq!(health("False", waiting("CrashLoopBackOff"), 1), Broken);
         assert_eq!(health("False", waiting("ImagePullBackOff"), 600), CannotRun);
