@@ -10,9 +10,11 @@
 //! This module may depend on `workloads`, `observe` and their dependencies.
 
 mod blocked;
+mod candidate;
 mod choose;
 mod evict;
 mod facts;
+mod kept_pods;
 mod last_ready;
 mod local_data;
 mod lookups;
@@ -27,8 +29,8 @@ mod rules;
 mod volumes;
 mod webhooks;
 
-pub(crate) use choose::KeptPods;
 pub(crate) use evict::{Drain, Waves};
+pub(crate) use kept_pods::KeptPods;
 pub(crate) use lookups::Lookups;
 pub(crate) use lost_volumes::report_lost_volumes;
 pub(crate) use plan::{DrainPlan, confirm, plan, plan_with};

@@ -12,6 +12,7 @@ use operator_runtime::api::Result;
 use super::pdb;
 use super::plan::DrainPlan;
 use super::pod::pvc_names;
+use super::read::pod_lists;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::stall::{self, STALL_THRESHOLD};
 use crate::workloads::counts::PodCounts;
@@ -32,14 +33,8 @@ impl DrainPlan {
     pub(super) fn advice_for_single_pod(&self) -> Option<String> {
         self.choice.evict.iter().find_map(|(pod, _)| {
             let workload = Workload::for_long_running_pod(pod)?;
-            let [pdb] = pdb::covering(&self.pdbs, pod)[..] else {
-                return None;
-            };
-            // Each Pod of Longhorn or Rook has its own owner, but is not meant to have a twin.
-            let is_alone = self.single_replicas.contains(&workload)
-                && pdb::never_allows_eviction(pdb)
-                && pdb::expected(pdb) == 1
-                && !pdb::may_await_detach(&self.pdbs, pod);
+            let is_alone =
+                self.single_replicas.contains(&workload) && self.pdbs.requires_alone(pod);
             is_alone.then(|| format!("Give {workload} a second Ready Pod, or turn off its PDB."))
         })
     }
@@ -75,15 +70,13 @@ impl DrainPlan {
         delayed: &[&Pod],
     ) -> Result<bool> {
         let denied = || self.choice.evict.iter().map(|(pod, _)| pod);
-        let needs_operator = denied().any(|pod| {
-            pdb::custom_owner(&pod.metadata).is_some() || pdb::is_managed(&self.pdbs, pod)
-        });
+        let needs_operator = denied().any(|pod| self.pdbs.needs_operator(pod));
         let delays_volume = delayed.iter().any(|pod| pvc_names(pod).next().is_some());
         let patience = match entry.reason {
             // A blocked drain stays blocked until a Pod leaves, which saves the requests below.
             Some(NodeReason::DrainBlocked) => return Ok(false),
             // Longhorn's PDB allows no eviction while the drain itself delays a Pod with a volume.
-            // `pdb::may_await_detach` links to the source.
+            // `Pdbs::may_await_detach` links to the source.
             _ if needs_operator && delays_volume => return Ok(true),
             _ if needs_operator => STALL_THRESHOLD,
             Some(NodeReason::Draining | NodeReason::WorkloadsNotReady) => REACTION_TIME,
@@ -98,6 +91,7 @@ impl DrainPlan {
         // a Pod of another Deployment.
         let namespaces: BTreeSet<String> = self
             .pdbs
+            .0
             .iter()
             .filter_map(ResourceExt::namespace)
             .collect();
@@ -105,8 +99,8 @@ impl DrainPlan {
             .filter_map(Workload::for_pod)
             .filter(|workload| namespaces.contains(&workload.namespace))
             .collect();
-        let lists = pdb::pod_lists(&self.pdbs);
-        let has_pdb = |pod: &Pod| self.pdbs.iter().any(|pdb| pdb::selects(pdb, pod));
+        let lists = pod_lists(&self.pdbs.0);
+        let has_pdb = |pod: &Pod| self.pdbs.0.iter().any(|pdb| pdb::selects(pdb, pod));
         let pods = count_together(reconcile, node, &workloads, lists, has_pdb).await?;
         Ok(may_become_ready_soon(reconcile, entry, &pods))
     }

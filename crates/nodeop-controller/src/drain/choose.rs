@@ -3,27 +3,20 @@
 use std::collections::BTreeSet;
 
 use api_types::PodExt as _;
-use api_types::nodeop::{KeptVolume, NodeReason, NodeStatus};
+use api_types::nodeop::KeptVolume;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use operator_runtime::names::truncate;
 
-use super::facts::Facts;
+use super::facts::{Facts, Need};
 use super::local_data::possible_data_dirs;
-use super::needs::Need;
 use super::pdb;
-use super::pod::{RemainingPod, describe_pods, full_name, pvc_names};
+use super::pod::{RemainingPod, full_name, pvc_names};
 use super::rules::{PodAction, Rule};
-use crate::state::entry::{MAX_MESSAGE_BYTES, set_warning};
 use crate::workloads::health::is_late;
 use crate::workloads::workload::{ReadyCounts, Workload};
 
-/// Maximum number of Pods that the warning about a restart in place names.
-const KEPT_PODS_SHOWN: usize = 10;
-/// The room for their names in that warning, in bytes.
-const MAX_NAMES_BYTES: usize = MAX_MESSAGE_BYTES - 100;
-/// Maximum number of volumes that a node's entry records, and the size of each one's name in bytes.
-const MAX_KEPT_VOLUMES: usize = 30;
+/// Maximum size of the name of a volume in a node's entry, in bytes.
 const MAX_VOLUME_BYTES: usize = 150;
 
 /// The Pods of a node, grouped by what the drain does with them. Ignored Pods are omitted.
@@ -36,7 +29,7 @@ pub(super) struct PodChoice {
     /// Pods that are being deleted already.
     pub ending: Vec<RemainingPod>,
     /// Pods that stay until the reboot.
-    pub kept: KeptPods,
+    pub kept: Vec<KeptPod>,
     /// Pods that will stay until the reboot, but whose PDBs do not allow that yet.
     pub held: Vec<RemainingPod>,
     /// Pods that the options forbid evicting, and that may not stay either.
@@ -75,7 +68,7 @@ pub(super) fn choose(pods: Vec<Pod>, facts: &Facts<'_>) -> PodChoice {
                 PodAction::Evict | PodAction::EvictInSecondWave
             );
         }
-        if pdb::is_protected(&facts.constraints.pdbs, &pod) {
+        if facts.constraints.pdbs.is_protected(&pod) {
             choice.protected.extend(Workload::for_pod(&pod));
         }
         choice.add(pod, rule, facts);
@@ -115,7 +108,7 @@ impl PodChoice {
                 self.last_ready.push((pod, left));
             }
             PodAction::Evict | PodAction::EvictInSecondWave => {
-                self.awaits_job |= pdb::keeps_until_finished(&facts.constraints.pdbs, &pod);
+                self.awaits_job |= facts.constraints.pdbs.keeps_until_finished(&pod);
                 self.add_eviction(pod, rule);
             }
         }
@@ -124,20 +117,6 @@ impl PodChoice {
     fn add_eviction(&mut self, pod: Pod, rule: Rule) {
         count_if_ready(&mut self.leaving_ready, &pod);
         self.evict.push((pod, rule));
-    }
-
-    /// Returns what would block the drain permanently, if something does.
-    pub(super) fn permanent_blocker(&self) -> Option<String> {
-        if !self.forbidden.is_empty() {
-            Some(format!(
-                "the drain may not evict {}",
-                describe_pods(&self.forbidden)
-            ))
-        } else if !self.always_denied.is_empty() {
-            Some(describe_pods(&self.always_denied))
-        } else {
-            None
-        }
     }
 
     fn keep(&mut self, pod: &Pod, rule: Rule, why: String, facts: &Facts<'_>) {
@@ -161,10 +140,10 @@ impl PodChoice {
             self.with_pvcs.push(left.clone());
         }
         if left.is_blocked {
-            self.awaits_job |= pdb::keeps_until_finished(&facts.constraints.pdbs, pod);
+            self.awaits_job |= facts.constraints.pdbs.keeps_until_finished(pod);
             self.held.push(left);
         } else {
-            self.kept.0.push(KeptPod {
+            self.kept.push(KeptPod {
                 left,
                 rule,
                 volume: kept_volume(pod, rule, facts),
@@ -192,93 +171,8 @@ fn kept_volume(pod: &Pod, rule: Rule, facts: &Facts<'_>) -> Option<KeptVolume> {
 #[derive(Clone, Debug)]
 pub(super) struct KeptPod {
     pub left: RemainingPod,
-    rule: Rule,
-    volume: Option<KeptVolume>,
+    pub rule: Rule,
+    pub volume: Option<KeptVolume>,
     /// The Deployment of this operator to which the Pod belongs, if any.
-    own_deployment: Option<&'static str>,
-}
-
-/// The Pods that will restart in place.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct KeptPods(pub(super) Vec<KeptPod>);
-
-impl KeptPods {
-    /// Leaves out the Pods of this operator's controllers.
-    pub(crate) fn without_own_controllers(mut self) -> Self {
-        self.0.retain(|kept| kept.own_deployment.is_none());
-        self
-    }
-
-    /// Returns messages that together name all Pods that will restart in place.
-    pub(crate) fn messages(&self) -> Vec<String> {
-        self.pages()
-            .iter()
-            .map(|page| announce(page, page.len()))
-            .collect()
-    }
-
-    /// Records the Pods in the node's entry, and logs them if they are new. Returns whether the
-    /// entry has changed.
-    pub(crate) fn record(&self, entry: &mut NodeStatus) -> bool {
-        let volumes: Vec<KeptVolume> = self
-            .sorted()
-            .iter()
-            .filter_map(|kept| kept.volume.clone())
-            .take(MAX_KEPT_VOLUMES)
-            .collect();
-        let has_other_volumes = entry.internal.kept_volumes != volumes;
-        entry.internal.kept_volumes = volumes;
-        let message = self
-            .pages()
-            .first()
-            .map(|page| announce(page, self.0.len()));
-        let has_other_pods = set_warning(entry, NodeReason::PodsKept, message.as_deref());
-        if has_other_pods {
-            for KeptPod { left, rule, .. } in &self.0 {
-                let pod = &left.pod;
-                let why = rule.why();
-                tracing::info!(pod, rule = <&str>::from(rule), why, "kept a pod");
-            }
-        }
-        has_other_pods || has_other_volumes
-    }
-
-    /// Returns the Pods, with this operator's own Pods last.
-    fn sorted(&self) -> Vec<&KeptPod> {
-        let mut kept: Vec<&KeptPod> = self.0.iter().collect();
-        kept.sort_unstable_by_key(|kept| (kept.own_deployment, &kept.left));
-        kept
-    }
-
-    /// Names each Pod with why it stays, in groups that fit into one message.
-    fn pages(&self) -> Vec<Vec<String>> {
-        let mut pages: Vec<Vec<String>> = Vec::new();
-        for KeptPod { left, .. } in self.sorted() {
-            let name = format!("{} ({})", left.pod, left.why);
-            let has_room = |page: &[String]| {
-                page.len() < KEPT_PODS_SHOWN && page.join(", ").len() + name.len() < MAX_NAMES_BYTES
-            };
-            match pages.last_mut() {
-                Some(page) if has_room(page) => page.push(name),
-                _ => pages.push(vec![name]),
-            }
-        }
-        pages
-    }
-}
-
-/// Returns the message that `count` Pods restart in place, of which these are named.
-fn announce(named: &[String], count: usize) -> String {
-    let subject = match count {
-        1 => "1 Pod restarts".to_owned(),
-        _ => format!("{count} Pods restart"),
-    };
-    let more = match count - named.len() {
-        0 => String::new(),
-        more => format!(", and {more} more"),
-    };
-    format!(
-        "{subject} in place when the node reboots: {}{more}",
-        named.join(", ")
-    )
+    pub own_deployment: Option<&'static str>,
 }

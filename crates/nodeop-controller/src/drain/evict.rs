@@ -25,7 +25,7 @@ use api_types::PodExt as _;
 use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::{Node, Pod};
-use k8s_openapi::api::policy::v1::{Eviction, PodDisruptionBudget};
+use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions};
 use kube::ResourceExt as _;
 use operator_runtime::api::{ApiError, ErrorKind, Result};
@@ -34,9 +34,9 @@ use operator_runtime::webhook;
 use tokio::time::Instant;
 
 use super::last_ready::replacement_timeout;
-use super::pdb;
-use super::plan::DrainPlan;
-use super::pod::{RemainingPod, describe_pods};
+use super::pdb::Pdbs;
+use super::plan::{DrainPlan, describe_pods};
+use super::pod::RemainingPod;
 use super::rules::{PodAction, Rule};
 use super::webhooks::Webhooks;
 use crate::context::Context;
@@ -183,7 +183,7 @@ impl DrainPlan {
         let mut stages: BTreeMap<Stage, Vec<&(Pod, Rule)>> = BTreeMap::new();
         for eviction @ (pod, rule) in &choice.evict {
             // The denial of a Job's eviction is what the status has to show, even if it is pinned.
-            let stage = if pdb::keeps_until_finished(&self.pdbs, pod) {
+            let stage = if self.pdbs.keeps_until_finished(pod) {
                 Stage::Movable
             } else {
                 Stage::for_pod(pod, *rule, &webhooks, &recorded)
@@ -206,7 +206,7 @@ impl DrainPlan {
         let has_webhook_clients = stages
             .range(..Stage::WebhookFailingOpen)
             .flat_map(|(_, pods)| pods)
-            .any(|(pod, _)| !pdb::may_await_detach(&self.pdbs, pod));
+            .any(|(pod, _)| !self.pdbs.may_await_detach(pod));
 
         let mut deferred = Vec::new();
         for (stage, pods) in stages {
@@ -319,13 +319,13 @@ impl DrainPlan {
             context.eviction_throttles.throttle(node, delay);
         }
         // The PDB that has denied the eviction may be newer than the index.
-        if may_be_denied_by_pdb(&error) && pdb::covering(&self.pdbs, pod).is_empty() {
+        if may_be_denied_by_pdb(&error) && self.pdbs.covering(pod).is_empty() {
             context.pdbs.forget(&pod.namespace().unwrap_or_default());
         }
         let mut left = not_evicted(pod, &error, &self.pdbs);
         // Longhorn lifts its PDB only when no volume is attached to the node.
         if let Some(kept) = self.choice.with_pvcs.first()
-            && pdb::may_await_detach(&self.pdbs, pod)
+            && self.pdbs.may_await_detach(pod)
             && may_be_denied_by_pdb(&error)
         {
             left.why = format!(
@@ -353,13 +353,9 @@ fn is_critical(pod: &Pod) -> bool {
 }
 
 /// Explains a failed eviction.
-pub(super) fn not_evicted(
-    pod: &Pod,
-    error: &ApiError,
-    pdbs: &[PodDisruptionBudget],
-) -> RemainingPod {
+pub(super) fn not_evicted(pod: &Pod, error: &ApiError, pdbs: &Pdbs) -> RemainingPod {
     if may_be_denied_by_pdb(error)
-        && let Some(why) = pdb::explain(&pdb::covering(pdbs, pod), pod)
+        && let Some(why) = pdbs.explain(pod)
     {
         return RemainingPod::blocked(pod, why);
     }

@@ -12,13 +12,11 @@ use kube::ResourceExt as _;
 
 use super::local_data::empty_dirs;
 use super::losses::Loss;
-use super::needs::{Need, Needs};
-use super::pdb;
+use super::pdb::{self, Pdbs};
 use super::pod::{ANNOTATION_MIRROR, full_name, is_daemon, may_stay, pvc_names};
-use crate::observe::capacity::takes_pods;
 use crate::state::observed::{OwnerId, controller};
 use crate::state::placement;
-use crate::workloads::workload::{OWN_DEPLOYMENTS, Workload};
+use crate::workloads::workload::{NODEOP_CONTROLLER, OWN_DEPLOYMENTS, Workload};
 
 /// Label by which a Deployment of this operator selects its Pods.
 const LABEL_APP: &str = "app.kubernetes.io/name";
@@ -61,7 +59,7 @@ impl<'a> Facts<'a> {
 
     /// Returns the PDBs that the API server would apply to an eviction of the Pod.
     pub(super) fn pdbs_of(&self, pod: &Pod) -> Vec<&PodDisruptionBudget> {
-        pdb::covering(&self.constraints.pdbs, pod)
+        self.constraints.pdbs.covering(pod)
     }
 
     /// Returns the PDBs that have to allow the Pod to be down until its node is back.
@@ -102,6 +100,10 @@ pub(super) struct Target<'a> {
     pub node: &'a str,
     /// All Nodes.
     pub nodes: &'a BTreeMap<String, Arc<Node>>,
+    /// The other nodes that accept Pods now, or will after an operation or a short outage.
+    pub usable_nodes: Vec<&'a Node>,
+    /// The other nodes that an operation has claimed.
+    pub claimed_nodes: Vec<&'a Node>,
     pub options: &'a DrainOptions,
     /// `true` if the node reboots after the drain.
     pub reboots: bool,
@@ -155,7 +157,7 @@ impl Target<'_> {
     pub(super) fn is_own(&self, pod: &Pod) -> bool {
         let owner = OwnerId::named_by(&pod.metadata);
         let belongs_to_operation = owner.is_some_and(|owner| self.own_controllers.contains(&owner));
-        belongs_to_operation || self.own_deployment(pod) == Some(env!("CARGO_PKG_NAME"))
+        belongs_to_operation || self.own_deployment(pod) == Some(NODEOP_CONTROLLER)
     }
 
     /// Returns the entry of [`OWN_DEPLOYMENTS`] to which the Pod belongs.
@@ -199,8 +201,9 @@ impl Target<'_> {
             .collect();
         !is_daemon(pod)
             && self
-                .other_nodes()
-                .any(|node| takes_pods(node, self.now) && placement::admits(node, pod, &affinities))
+                .usable_nodes
+                .iter()
+                .any(|node| placement::admits(node, pod, &affinities))
     }
 }
 
@@ -208,15 +211,46 @@ impl Target<'_> {
 #[derive(Default)]
 pub(super) struct Constraints {
     /// The PodDisruptionBudgets that select a Pod of the node.
-    pub pdbs: Vec<PodDisruptionBudget>,
+    pub pdbs: Pdbs,
     /// The node affinity of each volume.
     pub volumes: HashMap<PvcName, NodeSelector>,
     /// The hostPath of each volume that has one.
     pub host_paths: HashMap<PvcName, HostPathVolumeSource>,
-    /// The Pods that cannot be created again as they are.
-    pub needs: Needs,
+    /// The Pods that cannot be created again as they are, as `namespace/name`.
+    pub needs: BTreeMap<String, Need>,
     /// Workloads whose Pod template is known to name the node, so that they bypass the scheduler.
     pub bound: BTreeSet<Workload>,
+}
+
+/// What the replacement of a Pod would lack.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    /// The data in the emptyDir of this name.
+    EmptyDir(String),
+    /// The data or the device at this path of the node.
+    HostPath(String),
+    /// The template of the Pod, which its StatefulSet has replaced with one that does not work.
+    Template,
+}
+
+impl Need {
+    /// Returns what the status says about the Pod.
+    pub(super) fn explain(&self) -> String {
+        match self {
+            Self::EmptyDir(name) => format!("its emptyDir {name} may hold data"),
+            Self::HostPath(path) => format!("it uses the hostPath {path}"),
+            Self::Template => "it is the only Ready Pod of a stuck rollout".to_owned(),
+        }
+    }
+
+    /// Names the volume, if the Pod needs one.
+    pub(super) fn volume(&self) -> Option<String> {
+        match self {
+            Self::EmptyDir(name) => Some(format!("emptyDir {name}")),
+            Self::HostPath(path) => Some(format!("hostPath {path}")),
+            Self::Template => None,
+        }
+    }
 }
 
 /// Where the replacement of a Pod would run.

@@ -12,8 +12,7 @@ use operator_runtime::api::Result;
 use super::facts::{Constraints, Mobility, Target};
 use super::lookups::Lookups;
 use super::rules::Group;
-use super::{pdb, volumes};
-use crate::observe::capacity::takes_pods;
+use super::volumes;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::warning;
 use crate::state::explanation::Explanation;
@@ -120,8 +119,9 @@ pub(super) async fn find(
 
     let is_stalled = stall::is_still_stalled(entry, &reconcile.nodes, reconcile.now);
     let is_node_expected = target
-        .other_nodes()
-        .any(|node| takes_pods(node, reconcile.now) && !node.is_schedulable());
+        .usable_nodes
+        .iter()
+        .any(|node| !node.is_schedulable());
     let timeout = replacement_timeout(&reconcile.node_op.spec, target.options);
     let has_timed_out = target
         .since
@@ -214,13 +214,13 @@ pub(super) fn unprotected(
     };
     let movable = workloads_where(&|pod, group| {
         group == Group::Movable
-            && pdb::covering(&constraints.pdbs, pod).is_empty()
+            && constraints.pdbs.covering(pod).is_empty()
             && constraints.mobility(pod, target) == Mobility::Movable
     });
     // A database may have a PDB only for its primary, which cannot hand over until the replica on
     // the same node has moved. If that replica waited too, the drain would deadlock.
     let protected = workloads_where(&|pod, group| {
-        !matches!(group, Group::Decided | Group::Kept) && pdb::is_protected(&constraints.pdbs, pod)
+        !matches!(group, Group::Decided | Group::Kept) && constraints.pdbs.is_protected(pod)
     });
     &movable - &protected
 }

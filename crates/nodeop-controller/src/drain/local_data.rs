@@ -10,11 +10,8 @@ use std::path::Path;
 use k8s_openapi::api::core::v1::{HostPathVolumeSource, Pod, PodSpec, Volume};
 use kube::ResourceExt as _;
 
-use super::pod::{pvc_names, volumes};
+use super::pod::{ANNOTATION_SAFE_TO_EVICT, pvc_names, volumes};
 use crate::workloads::workload::ADDON_NAMESPACE;
-
-/// The cluster autoscaler's annotation that says whether a Pod can do without its local volumes.
-pub(super) const ANNOTATION_SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
 /// Directories whose contents nobody misses, in a container or on a host.
 const SCRATCH_DIRECTORIES: [&str; 7] = [

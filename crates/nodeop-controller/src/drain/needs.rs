@@ -1,5 +1,5 @@
-//! Finds the Pods for the rule `NeedsNode`: Kubernetes could replace them, but not as they are. All
-//! conditions of that rule are in this file, and `local_data` judges single volumes.
+//! Finds the Pods for the rule `NeedsNode`: Kubernetes could replace them, but not as they are. A
+//! `Candidate` judges the volumes of one Pod, and this file has all other conditions of that rule.
 //!
 //! A Pod that stays must not stop a drain that its eviction would let finish, so there are three
 //! exceptions. These Pods get the rule that they would have without their need:
@@ -9,22 +9,18 @@
 //! - Pods with a hostPath that an operator's PDB cannot spare together. That operator expects them
 //!   to go one by one, as Rook does.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::PodExt as _;
-use k8s_openapi::api::core::v1::{HostPathVolumeSource, Pod, PodSpec, Volume};
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::untrusted::PodMounts;
 
-use super::facts::{Constraints, Mobility, PvcName, Target};
-use super::local_data::{
-    empty_dirs, is_device, is_place_for_data, is_writable, may_hold_data, possible_data_dirs,
-    safe_to_evict,
-};
+use super::candidate::Candidate;
+use super::facts::{Constraints, Need, PvcName, Target};
 use super::lookups::Lookups;
-use super::pdb;
-use super::pod::{full_name, pvc_names, volumes};
+use super::pod::{full_name, pvc_names};
 use super::rules::Group;
 use super::volumes::attached_pvcs;
 use super::webhooks::Webhooks;
@@ -42,41 +38,7 @@ use crate::workloads::workload::Workload;
 /// node's Pods.
 const MAX_OWNERS_READ: usize = 110;
 
-/// What the replacement of a Pod would lack.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Need {
-    /// The data in the emptyDir of this name.
-    EmptyDir(String),
-    /// The data or the device at this path of the node.
-    HostPath(String),
-    /// The template of the Pod, which its StatefulSet has replaced with one that does not work.
-    Template,
-}
-
-impl Need {
-    /// Returns what the status says about the Pod.
-    pub(super) fn explain(&self) -> String {
-        match self {
-            Self::EmptyDir(name) => format!("its emptyDir {name} may hold data"),
-            Self::HostPath(path) => format!("it uses the hostPath {path}"),
-            Self::Template => "it is the only Ready Pod of a stuck rollout".to_owned(),
-        }
-    }
-
-    /// Names the volume, if the Pod needs one.
-    pub(super) fn volume(&self) -> Option<String> {
-        match self {
-            Self::EmptyDir(name) => Some(format!("emptyDir {name}")),
-            Self::HostPath(path) => Some(format!("hostPath {path}")),
-            Self::Template => None,
-        }
-    }
-}
-
-/// The Pods that need their node, as `namespace/name`.
-pub(super) type Needs = BTreeMap<String, Need>;
-
-/// Returns the Pods that need a volume of their node.
+/// Returns the Pods that need a volume of their node, as `namespace/name`.
 pub(super) async fn of_volumes(
     reconcile: &ReconcileContext<'_>,
     lookups: &mut Lookups<'_>,
@@ -84,12 +46,12 @@ pub(super) async fn of_volumes(
     pods: &[Pod],
     constraints: &Constraints,
     record: &RecordedWorkloads,
-) -> Result<Needs> {
+) -> Result<BTreeMap<String, Need>> {
     let candidates: BTreeMap<String, Candidate<'_>> = evictable(pods, target, constraints)
         .filter_map(|pod| Some((full_name(pod), Candidate::new(pod, target, constraints)?)))
         .collect();
     if candidates.is_empty() {
-        return Ok(Needs::new());
+        return Ok(BTreeMap::new());
     }
     // No object is kept, because the mounts of one Pod can outweigh all else about it.
     let mut found = Vec::new();
@@ -138,8 +100,8 @@ pub(super) async fn of_volumes(
     let awaited = awaited_volumes(reconcile, lookups, target, pods, constraints, &staying).await?;
     needs.retain(|(candidate, need)| {
         let pod = candidate.pod;
-        let is_left_to_operator =
-            matches!(need, Need::HostPath(_)) && exceeds_operator_pdb(pod, &staying, constraints);
+        let is_left_to_operator = matches!(need, Need::HostPath(_))
+            && constraints.pdbs.exceeds_operator_pdb(pod, &staying);
         (candidate.is_protected || !webhooks.are_served_by(pod))
             && !pvc_names(pod).any(|pvc| awaited.contains(&pvc))
             && !is_left_to_operator
@@ -162,81 +124,6 @@ fn evictable<'a>(
             && matches!(group, Group::Movable | Group::Pinned)
             && Workload::for_long_running_pod(pod).is_some()
     })
-}
-
-/// A Pod with the volumes that it may need, depending on how it mounts them.
-struct Candidate<'a> {
-    pod: &'a Pod,
-    /// `true` if the annotation `safe-to-evict` protects the Pod's emptyDirs, so that no guess
-    /// applies.
-    is_protected: bool,
-    empty_dirs: Vec<&'a Volume>,
-    host_paths: Vec<(&'a Volume, &'a HostPathVolumeSource)>,
-}
-
-impl<'a> Candidate<'a> {
-    /// Returns `None` if the Pod has no such volume.
-    fn new(pod: &'a Pod, target: &Target<'_>, constraints: &'a Constraints) -> Option<Self> {
-        let (is_protected, empty_dirs) =
-            match (target.options.delete_empty_dir_data, safe_to_evict(pod)) {
-                (_, Some(true)) => return None,
-                (Some(_), _) => (false, Vec::new()),
-                (None, Some(false)) => {
-                    (empty_dirs(pod).next().is_some(), empty_dirs(pod).collect())
-                }
-                (None, None) => (false, possible_data_dirs(pod).collect()),
-            };
-        // The replacement of a pinned Pod finds its hostPath again.
-        let host_paths: Vec<_> = if constraints.mobility(pod, target) == Mobility::Movable {
-            volumes(pod)
-                .filter_map(|volume| {
-                    Some((volume, host_path(pod, volume, &constraints.host_paths)?))
-                })
-                .filter(|(_, source)| is_device(source) || is_place_for_data(source))
-                .collect()
-        } else {
-            Vec::new()
-        };
-        (!empty_dirs.is_empty() || !host_paths.is_empty()).then_some(Self {
-            pod,
-            is_protected,
-            empty_dirs,
-            host_paths,
-        })
-    }
-
-    fn host_path(&self, mounts: &PodSpec) -> Option<Need> {
-        self.host_paths
-            .iter()
-            .find(|(volume, source)| is_device(source) || is_writable(volume, mounts))
-            .map(|(_, source)| Need::HostPath(source.path.clone()))
-    }
-
-    /// Of several emptyDirs, returns the last one: charts add their data volume after the others.
-    fn empty_dir(&self, mounts: &PodSpec) -> Option<Need> {
-        let with_data = self
-            .empty_dirs
-            .iter()
-            .rfind(|volume| may_hold_data(volume, mounts));
-        let volume = if self.is_protected {
-            with_data.or(self.empty_dirs.last())
-        } else {
-            with_data
-        };
-        volume.map(|volume| Need::EmptyDir(volume.name.clone()))
-    }
-}
-
-/// Returns the hostPath of a volume, which may be that of its PersistentVolume.
-fn host_path<'a>(
-    pod: &Pod,
-    volume: &'a Volume,
-    of_pvcs: &'a HashMap<PvcName, HostPathVolumeSource>,
-) -> Option<&'a HostPathVolumeSource> {
-    match &volume.persistent_volume_claim {
-        Some(pvc) => of_pvcs.get(&(pod.namespace()?, pvc.claim_name.clone())),
-        None => volume.host_path.as_ref(),
-    }
 }
 
 /// Returns the `workloads` that have several replicas without an identity. Whichever of them gets a
@@ -287,21 +174,12 @@ async fn awaited_volumes(
     if staying.iter().any(|pod| pvc_names(pod).next().is_some())
         && pods
             .iter()
-            .any(|pod| pdb::may_await_detach(&constraints.pdbs, pod))
+            .any(|pod| constraints.pdbs.may_await_detach(pod))
     {
         attached_pvcs(reconcile, lookups, target.node).await
     } else {
         Ok(BTreeSet::new())
     }
-}
-
-/// Returns `true` if an operator's PDB covers this Pod and further `staying` ones, more than it can
-/// ever spare.
-fn exceeds_operator_pdb(pod: &Pod, staying: &[&Pod], constraints: &Constraints) -> bool {
-    pdb::covering(&constraints.pdbs, pod).iter().any(|pdb| {
-        let covered = staying.iter().filter(|other| pdb::selects(pdb, other));
-        pdb::custom_resource(pdb, pod).is_some() && covered.count() > pdb::tolerance(pdb).max(1)
-    })
 }
 
 /// Returns the StatefulSets in a stuck rollout whose only Ready Pod is on the node, each with that

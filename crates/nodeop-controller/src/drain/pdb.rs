@@ -1,8 +1,7 @@
 //! Explains which PodDisruptionBudgets (PDBs) keep a Pod on its node, and whether that can change.
 //! Pure functions of the PDBs as read from the API server.
 
-use std::borrow::Borrow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::PodExt as _;
 use k8s_openapi::api::core::v1::Pod;
@@ -14,8 +13,6 @@ use operator_runtime::text::one_line;
 use operator_runtime::untrusted;
 
 use super::pod::pvc_names;
-use crate::context::listings::Listed as _;
-use crate::state::label_query::{self, PodList};
 
 /// API groups of Kubernetes itself, with the `/` that follows them in an `apiVersion`. An owner in
 /// any other named group counts as a custom resource.
@@ -27,15 +24,110 @@ const SYNC_FAILED: &str = "SyncFailed";
 /// Maximum size of the message of that condition, in bytes.
 const MAX_SYNC_FAILURE_BYTES: usize = 150;
 
-/// Returns the PDBs that apply to the Pod. None applies to a Pod that is pending or finished.
-pub(crate) fn covering<'a>(
-    pdbs: &'a [PodDisruptionBudget],
-    pod: &Pod,
-) -> Vec<&'a PodDisruptionBudget> {
-    if pod.phase() != Some("Running") {
-        return Vec::new();
+/// The PDBs that select a Pod of one node.
+#[derive(Debug, Default)]
+pub(crate) struct Pdbs(pub Vec<PodDisruptionBudget>);
+
+impl Pdbs {
+    /// Returns the PDBs that apply to the Pod. None applies to a Pod that is pending or finished.
+    pub(crate) fn covering(&self, pod: &Pod) -> Vec<&PodDisruptionBudget> {
+        if pod.phase() != Some("Running") {
+            return Vec::new();
+        }
+        self.0.iter().filter(|pdb| selects(pdb, pod)).collect()
     }
-    pdbs.iter().filter(|pdb| selects(pdb, pod)).collect()
+
+    /// Returns `true` if a PDB that requires Pods covers the Pod.
+    pub(crate) fn is_protected(&self, pod: &Pod) -> bool {
+        self.covering(pod).into_iter().any(requires_pods)
+    }
+
+    /// Returns `true` if a PDB of a custom resource covers the Pod. The operator of that resource
+    /// decides when the Pod may be evicted.
+    pub(crate) fn is_managed(&self, pod: &Pod) -> bool {
+        self.covering(pod)
+            .iter()
+            .any(|pdb| custom_resource(pdb, pod).is_some())
+    }
+
+    /// Returns `true` if an operator may block this Pod's eviction until the node's volumes are
+    /// detached, as Longhorn does for its instance managers. A Pod with a PVC, such as a database
+    /// or a Kafka broker, does not count, because it consumes storage rather than providing it.
+    /// Rook's Pods do not count either: they belong to Deployments, and Rook does not wait for a
+    /// detach.
+    ///
+    /// See Longhorn's `canDeleteInstanceManagerPDB`:
+    /// <https://github.com/longhorn/longhorn-manager/blob/002a6a67e4/controller/instance_manager_controller.go>
+    pub(super) fn may_await_detach(&self, pod: &Pod) -> bool {
+        self.is_managed(pod)
+            && custom_owner(&pod.metadata).is_some()
+            && pvc_names(pod).next().is_none()
+    }
+
+    /// Returns `true` if a PDB that no operator manages keeps this Pod until it has finished.
+    pub(super) fn keeps_until_finished(&self, pod: &Pod) -> bool {
+        pod.runs_to_completion()
+            && pod.is_ready()
+            && !self.is_managed(pod)
+            && self
+                .covering(pod)
+                .into_iter()
+                .any(|pdb| never_allows_eviction(pdb) || sync_failure(pdb).is_some())
+    }
+
+    /// Returns `true` if the Pod is not Ready and a PDB still denies its eviction, so that only a
+    /// repair of the workload would unblock the drain. Returns `false` if a PDB of the Pod is
+    /// unreadable, or is managed by an operator, which may lift it.
+    pub(crate) fn blocks_unready_pod(&self, pod: &Pod) -> bool {
+        let pod_pdbs = self.covering(pod);
+        let is_plain = |pdb: &&PodDisruptionBudget| {
+            custom_resource(pdb, pod).is_none() && untrusted::unreadable_reason(*pdb).is_none()
+        };
+        !pod.is_ready()
+            && pod_pdbs.iter().all(is_plain)
+            && pod_pdbs.iter().any(|pdb| denies(pdb, pod))
+    }
+
+    /// Returns why the PDBs currently block the Pod's eviction, given that they do.
+    pub(crate) fn explain(&self, pod: &Pod) -> Option<String> {
+        explain(&self.covering(pod), pod)
+    }
+
+    /// Returns why the PDBs would deny the Pod's eviction now, if they would.
+    pub(crate) fn denial(&self, pod: &Pod) -> Option<String> {
+        let covering = self.covering(pod);
+        if covering.iter().any(|pdb| denies(pdb, pod)) {
+            explain(&covering, pod)
+        } else {
+            None
+        }
+    }
+
+    /// Returns `true` if an operator may have to act before the Pod can leave.
+    pub(crate) fn needs_operator(&self, pod: &Pod) -> bool {
+        custom_owner(&pod.metadata).is_some() || self.is_managed(pod)
+    }
+
+    /// Returns `true` if a PDB requires this Pod, and expects no other. Each Pod of Longhorn or
+    /// Rook has its own owner too, but does not count, because it is not meant to have a twin.
+    pub(crate) fn requires_alone(&self, pod: &Pod) -> bool {
+        matches!(self.covering(pod)[..], [pdb] if never_allows_eviction(pdb) && expected(pdb) == 1)
+            && !self.may_await_detach(pod)
+    }
+
+    /// Returns `true` if an operator's PDB covers this Pod and further `staying` ones, more than it
+    /// can ever spare.
+    pub(crate) fn exceeds_operator_pdb(&self, pod: &Pod, staying: &[&Pod]) -> bool {
+        self.covering(pod).iter().any(|pdb| {
+            let covered = staying.iter().filter(|other| selects(pdb, other));
+            custom_resource(pdb, pod).is_some() && covered.count() > tolerance(pdb).max(1)
+        })
+    }
+
+    /// Returns `namespace/name` of each PDB.
+    pub(crate) fn names(&self) -> BTreeSet<String> {
+        self.0.iter().map(full_name).collect()
+    }
 }
 
 /// Returns `true` if the Pod matches the PDB's namespace and selector.
@@ -43,16 +135,6 @@ pub(crate) fn selects(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
     let selector = pdb.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     pdb.metadata.namespace == pod.metadata.namespace
         && selector.is_some_and(|selector| matches(selector, pod.labels()))
-}
-
-/// Returns the lists that have the Pods of these PDBs.
-pub(super) fn pod_lists<P: Borrow<PodDisruptionBudget>>(
-    pdbs: impl IntoIterator<Item = P>,
-) -> Vec<PodList<P>> {
-    label_query::pod_lists(pdbs.into_iter().map(|subject| {
-        let pdb: &PodDisruptionBudget = subject.borrow();
-        (pdb.namespace().unwrap_or_default(), pdb.key(), subject)
-    }))
 }
 
 /// Matches labels without copying the selector, which kube's `Selector` would do. This runs for
@@ -82,7 +164,7 @@ fn matches(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool 
 }
 
 /// Returns why these PDBs currently block the Pod's eviction.
-pub(crate) fn explain(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
+fn explain(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) -> Option<String> {
     let [pdb] = pod_pdbs else {
         return several(pod_pdbs);
     };
@@ -143,16 +225,6 @@ pub(crate) fn permanent_blocker(pod_pdbs: &[&PodDisruptionBudget], pod: &Pod) ->
         [pdb] if !pod.is_ready() && spares_unhealthy(pdb) => None,
         _ => explain(pod_pdbs, pod),
     }
-}
-
-/// Returns `true` if a PDB that no operator manages keeps this Pod until it has finished.
-pub(super) fn keeps_until_finished(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
-    pod.runs_to_completion()
-        && pod.is_ready()
-        && !is_managed(pdbs, pod)
-        && covering(pdbs, pod)
-            .into_iter()
-            .any(|pdb| never_allows_eviction(pdb) || sync_failure(pdb).is_some())
 }
 
 fn several(pdbs: &[&PodDisruptionBudget]) -> Option<String> {
@@ -229,7 +301,7 @@ pub(crate) fn requires_pods(pdb: &PodDisruptionBudget) -> bool {
 }
 
 /// Returns `true` if the PDB requires all its expected Pods to be healthy.
-pub(super) fn never_allows_eviction(pdb: &PodDisruptionBudget) -> bool {
+fn never_allows_eviction(pdb: &PodDisruptionBudget) -> bool {
     let status = pdb.status.as_ref();
     status.is_some_and(|status| {
         let expected = status.expected_pods.unwrap_or_default();
@@ -242,22 +314,11 @@ pub(super) fn never_allows_eviction(pdb: &PodDisruptionBudget) -> bool {
 
 /// Returns `true` if the PDB denies the eviction of its Pod now.
 /// <https://kubernetes.io/docs/tasks/run-application/configure-pdb/#unhealthy-pod-eviction-policy>
-pub(crate) fn denies(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
+fn denies(pdb: &PodDisruptionBudget, pod: &Pod) -> bool {
     let desired = counter(pdb, |status| status.desired_healthy);
     let is_healthy = desired > 0 && counter(pdb, |status| status.current_healthy) >= desired;
     let is_exempt = !pod.is_ready() && (spares_unhealthy(pdb) || is_healthy);
     allowed_now(pdb) == 0 && !is_exempt
-}
-
-/// Returns `true` if the Pod is not Ready and a PDB still denies its eviction, so that only a
-/// repair of the workload would unblock the drain. Returns `false` if a PDB of the Pod is
-/// unreadable, or is managed by an operator, which may lift it.
-pub(crate) fn blocks_unready_pod(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
-    let pod_pdbs = covering(pdbs, pod);
-    let is_plain = |pdb: &&PodDisruptionBudget| {
-        custom_resource(pdb, pod).is_none() && untrusted::unreadable_reason(*pdb).is_none()
-    };
-    !pod.is_ready() && pod_pdbs.iter().all(is_plain) && pod_pdbs.iter().any(|pdb| denies(pdb, pod))
 }
 
 /// Returns `true` if the PDB always allows the eviction of Pods that are not Ready.
@@ -267,32 +328,6 @@ fn spares_unhealthy(pdb: &PodDisruptionBudget) -> bool {
         .as_ref()
         .and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
     policy == Some("AlwaysAllow")
-}
-
-/// Returns `true` if a PDB that requires Pods covers the Pod.
-pub(crate) fn is_protected(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
-    covering(pdbs, pod).into_iter().any(requires_pods)
-}
-
-/// Returns `true` if a PDB of a custom resource covers the Pod. The operator of that resource
-/// decides when the Pod may be evicted.
-pub(crate) fn is_managed(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
-    covering(pdbs, pod)
-        .iter()
-        .any(|pdb| custom_resource(pdb, pod).is_some())
-}
-
-/// Returns `true` if an operator may block this Pod's eviction until the node's volumes are
-/// detached, as Longhorn does for its instance managers. A Pod with a PVC, such as a database or a
-/// Kafka broker, does not count, because it consumes storage rather than providing it. Rook's Pods
-/// do not count either: they belong to Deployments, and Rook does not wait for a detach.
-///
-/// See Longhorn's `canDeleteInstanceManagerPDB`:
-/// <https://github.com/longhorn/longhorn-manager/blob/002a6a67e4/controller/instance_manager_controller.go>
-pub(super) fn may_await_detach(pdbs: &[PodDisruptionBudget], pod: &Pod) -> bool {
-    is_managed(pdbs, pod)
-        && custom_owner(&pod.metadata).is_some()
-        && pvc_names(pod).next().is_none()
 }
 
 /// Returns the custom resource that the PDB or the Pod belongs to.
@@ -340,7 +375,8 @@ mod tests {
 
     #[test]
     fn covers_running_pods_in_own_namespace() {
-        let covers = |changes: &Value, pod: &Pod| !covering(&[pdb(changes)], pod).is_empty();
+        let covers =
+            |changes: &Value, pod: &Pod| !Pdbs(vec![pdb(changes)]).covering(pod).is_empty();
         assert!(covers(&json!({}), &pod(true)));
         assert!(!covers(
             &json!({"metadata": {"namespace": "other"}}),

@@ -5,18 +5,21 @@ use std::collections::BTreeSet;
 use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{Node, Pod};
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use operator_runtime::api::Result;
 
-use super::choose::{KeptPods, PodChoice, choose};
+use super::choose::{PodChoice, choose};
+use super::facts::Need;
+use super::kept_pods::KeptPods;
 use super::lookups::Lookups;
-use super::needs::{self, Need};
-use super::pod::{RemainingPod, describe_pods, full_name};
-use super::{last_ready, pdb, read};
+use super::pdb::Pdbs;
+use super::pod::{RemainingPod, full_name};
+use super::rules::staying;
+use super::{last_ready, needs, read};
 use crate::context::drain_memory_limit::Reservation;
 use crate::context::listings::{Coverage, Freshness};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::explanation::Explanation;
+use crate::state::text::first_few;
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::{ReadyCounts, Workload};
 
@@ -25,8 +28,7 @@ use crate::workloads::workload::{ReadyCounts, Workload};
 pub(crate) struct DrainPlan {
     pub(super) choice: PodChoice,
     pub(super) options: DrainOptions,
-    /// The PodDisruptionBudgets that select a Pod of the node.
-    pub(super) pdbs: Vec<PodDisruptionBudget>,
+    pub(super) pdbs: Pdbs,
     /// The workloads that had one Ready Pod in the whole cluster before the drain.
     pub(super) single_replicas: BTreeSet<Workload>,
     /// Why a last Ready Pod stays, if its rollout is stuck.
@@ -136,8 +138,8 @@ async fn read_and_choose(
             constraints.needs.insert(full_name(pod), Need::Template);
         }
     }
-    let staying = read::staying(&pods, &constraints, &target);
-    read::discount_finished_pods(reconcile.context, &staying, &mut constraints.pdbs).await?;
+    let staying = staying(&pods, &constraints, &target);
+    read::discount_finished_pods(reconcile.context, &staying, &mut constraints.pdbs.0).await?;
     let facts = read::facts(
         reconcile,
         lookups,
@@ -196,7 +198,7 @@ impl DrainPlan {
 
     /// Returns the PDBs that select a Pod of the node, as `namespace/name`.
     pub(crate) fn all_pdbs(&self) -> BTreeSet<String> {
-        self.pdbs.iter().map(pdb::full_name).collect()
+        self.pdbs.names()
     }
 
     /// Returns the PDBs of the Pods that cannot run until the node is back.
@@ -227,7 +229,7 @@ impl DrainPlan {
     /// Returns a message that names the Pods whose PDBs would make the drain wait now, or `None` if
     /// there are none. [`Self::operator_wait`] reports the PDBs that an operator manages.
     pub(crate) fn current_blocker(&self) -> Option<String> {
-        let mut blocked = self.denied(|pod| !pdb::is_managed(&self.pdbs, pod));
+        let mut blocked = self.denied(|pod| !self.pdbs.is_managed(pod));
         blocked.extend_from_slice(&self.choice.held);
         would_wait_for(&blocked)
     }
@@ -235,7 +237,7 @@ impl DrainPlan {
     /// Returns a message that names the Pods whose eviction an operator's PDB denies now, or `None`
     /// if there are none. That is normal before the cordon, even in a healthy cluster.
     pub(crate) fn operator_wait(&self) -> Option<String> {
-        would_wait_for(&self.denied(|pod| pdb::is_managed(&self.pdbs, pod)))
+        would_wait_for(&self.denied(|pod| self.pdbs.is_managed(pod)))
     }
 
     /// Returns the matching Pods whose PDBs would deny their eviction now.
@@ -245,26 +247,44 @@ impl DrainPlan {
             .iter()
             .map(|(pod, _)| pod)
             .filter(|pod| matches(pod))
-            .filter_map(|pod| {
-                let covering = pdb::covering(&self.pdbs, pod);
-                let why = pdb::explain(&covering, pod)?;
-                let is_denied = covering.iter().any(|pdb| pdb::denies(pdb, pod));
-                is_denied.then(|| RemainingPod::blocked(pod, why))
-            })
+            .filter_map(|pod| Some(RemainingPod::blocked(pod, self.pdbs.denial(pod)?)))
             .collect()
     }
 
-    pub(crate) fn kept_pods(&self) -> &KeptPods {
-        &self.choice.kept
+    pub(crate) fn kept_pods(&self) -> KeptPods {
+        KeptPods(self.choice.kept.clone())
     }
 
     /// Returns what would block the drain permanently. This is checked before the cordon.
     pub(crate) fn permanent_blocker(&self) -> Option<String> {
-        let why = self.choice.permanent_blocker()?;
+        let why = permanent_blocker(&self.choice)?;
         Some(format!("The drain cannot finish: {why}."))
     }
 }
 
 fn would_wait_for(pods: &[RemainingPod]) -> Option<String> {
     (!pods.is_empty()).then(|| format!("The drain would wait for {}.", describe_pods(pods)))
+}
+
+/// Returns what would block the drain permanently, if something does.
+pub(super) fn permanent_blocker(choice: &PodChoice) -> Option<String> {
+    if !choice.forbidden.is_empty() {
+        Some(format!(
+            "the drain may not evict {}",
+            describe_pods(&choice.forbidden)
+        ))
+    } else if !choice.always_denied.is_empty() {
+        Some(describe_pods(&choice.always_denied))
+    } else {
+        None
+    }
+}
+
+/// Returns `2 Pods: shop/db-0 (WHY), shop/web-1 (WHY)`. Pods that are blocked come first.
+pub(super) fn describe_pods(left: &[RemainingPod]) -> String {
+    let mut left: Vec<&RemainingPod> = left.iter().collect();
+    left.sort_by_key(|left| (!left.is_blocked, &left.pod));
+    let pods = if left.len() == 1 { "Pod" } else { "Pods" };
+    let names = first_few(&left, ", ", |left| format!("{} ({})", left.pod, left.why));
+    format!("{} {pods}: {names}", left.len())
 }

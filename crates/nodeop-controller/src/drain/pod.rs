@@ -1,13 +1,13 @@
-//! What a drain needs to know about a single Pod, and how its messages name Pods. Pure.
+//! What a drain needs to know about a single Pod. Pure.
 
 use api_types::PodExt as _;
 use api_types::nodeop::DrainOptions;
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
+use operator_runtime::untrusted;
 
-use crate::state::observed::{controller, name};
-use crate::state::text::first_few;
+use crate::state::observed::controller;
 use crate::workloads::health::{is_late, overdue};
 
 /// Maximum time after its eviction for which a Pod whose containers have exited delays a reboot.
@@ -15,6 +15,8 @@ use crate::workloads::health::{is_late, overdue};
 const MAX_AFTER_END: SignedDuration = SignedDuration::from_mins(3);
 /// Annotation of a mirror Pod, which is the API server's copy of a static Pod.
 pub(super) const ANNOTATION_MIRROR: &str = "kubernetes.io/config.mirror";
+/// The cluster autoscaler's annotation that says whether a Pod can do without its local volumes.
+pub(super) const ANNOTATION_SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
 /// A Pod with the reason why it is still on the node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,18 +46,36 @@ impl RemainingPod {
     }
 }
 
-/// Returns `namespace/name`.
-pub(super) fn full_name(pod: &Pod) -> String {
-    format!("{}/{}", pod.namespace().unwrap_or_default(), name(pod))
+/// Drops the fields that a drain does not read. Returns `None` for a finished Pod, because the
+/// kubelet limits the number of running Pods, but finished Pods can pile up.
+pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
+    if may_stay(&pod) {
+        return None;
+    }
+    let read = [
+        ANNOTATION_MIRROR,
+        ANNOTATION_SAFE_TO_EVICT,
+        untrusted::ANNOTATION_UNREADABLE,
+    ];
+    pod.annotations_mut()
+        .retain(|key, _| read.contains(&key.as_str()));
+    if let Some(spec) = &mut pod.spec {
+        spec.containers = Vec::new();
+        spec.init_containers = None;
+    }
+    if let Some(status) = &mut pod.status {
+        status.message = None;
+        status.init_container_statuses = None;
+        for container in status.container_statuses.iter_mut().flatten() {
+            container.last_state = None;
+        }
+    }
+    Some(pod)
 }
 
-/// Returns `2 Pods: shop/db-0 (WHY), shop/web-1 (WHY)`. Pods that are blocked come first.
-pub(super) fn describe_pods(left: &[RemainingPod]) -> String {
-    let mut left: Vec<&RemainingPod> = left.iter().collect();
-    left.sort_by_key(|left| (!left.is_blocked, &left.pod));
-    let pods = if left.len() == 1 { "Pod" } else { "Pods" };
-    let names = first_few(&left, ", ", |left| format!("{} ({})", left.pod, left.why));
-    format!("{} {pods}: {names}", left.len())
+/// Returns `namespace/name`.
+pub(super) fn full_name(pod: &Pod) -> String {
+    format!("{}/{}", pod.namespace().unwrap_or_default(), pod.name_any())
 }
 
 pub(super) fn is_daemon(pod: &Pod) -> bool {

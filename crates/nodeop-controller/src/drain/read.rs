@@ -2,6 +2,7 @@
 //!
 //! Each kind of object is read only if some Pod of the node depends on it.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::nodeop::{DrainOptions, NodeStatus};
@@ -10,21 +11,21 @@ use k8s_openapi::api::core::v1::{Node, Pod, Volume};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
-use operator_runtime::untrusted;
 
 use super::facts::{Constraints, Facts, Mobility, PvcName, Target};
-use super::local_data::ANNOTATION_SAFE_TO_EVICT;
 use super::lookups::Lookups;
 use super::losses::Loss;
-use super::pdb;
-use super::pod::{ANNOTATION_MIRROR, full_name, may_stay, pvc_names, volumes};
-use super::rules::{Group, Rule};
+use super::pdb::{self, Pdbs};
+use super::pod::{full_name, may_stay, pvc_names, trim_unless_finished, volumes};
+use super::rules::{Group, Rule, staying};
 use super::volumes::{attached_pvcs, of_pvcs};
-use crate::annotations::claims::cordoned_by;
+use crate::annotations::claims::{claimed_by, cordoned_by};
 use crate::context::Context;
 use crate::context::drain_memory_limit::{Reservation, Size};
+use crate::context::listings::Listed as _;
+use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::state::label_query::LabelQuery;
+use crate::state::label_query::{self, LabelQuery, PodList};
 use crate::state::observed::{OwnerId, name};
 use crate::workloads::health::SurveyedPod;
 use crate::workloads::record::RecordedWorkloads;
@@ -41,9 +42,21 @@ pub(super) fn target<'a>(
     entry: Option<&NodeStatus>,
     options: &'a DrainOptions,
 ) -> Target<'a> {
+    let other_nodes = reconcile
+        .nodes
+        .values()
+        .map(AsRef::as_ref)
+        .filter(|other: &&Node| name(*other) != name(node));
     Target {
         node: name(node),
         nodes: &reconcile.nodes,
+        usable_nodes: other_nodes
+            .clone()
+            .filter(|other| takes_pods(other, reconcile.now))
+            .collect(),
+        claimed_nodes: other_nodes
+            .filter(|other| claimed_by(other).is_some())
+            .collect(),
         options,
         reboots: reconcile.node_op.spec.reboot_on_success,
         stays_cordoned: node.is_cordoned() && cordoned_by(node).is_none(),
@@ -66,7 +79,7 @@ pub(super) async fn pods_and_pdbs(
     reconcile: &ReconcileContext<'_>,
     lookups: &mut Lookups<'_>,
     target: &Target<'_>,
-) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>, Reservation)> {
+) -> Result<(Vec<Pod>, Pdbs, Reservation)> {
     let mut reservation = reserve(reconcile.context, Size::Small).await?;
     let mut read = read_within(reconcile, lookups, target, &mut reservation).await;
     if reservation.is_exceeded() {
@@ -82,7 +95,7 @@ async fn read_within(
     lookups: &mut Lookups<'_>,
     target: &Target<'_>,
     reservation: &mut Reservation,
-) -> Result<(Vec<Pod>, Vec<PodDisruptionBudget>)> {
+) -> Result<(Vec<Pod>, Pdbs)> {
     let pods = pods(reconcile.context, target.node, reservation).await?;
     let nothing_read = Constraints::default();
     let disrupted: Vec<&Pod> = pods
@@ -93,7 +106,7 @@ async fn read_within(
         })
         .collect();
     let pdbs = pdbs_of(reconcile, lookups, &disrupted, reservation).await?;
-    Ok((pods, pdbs))
+    Ok((pods, Pdbs(pdbs)))
 }
 
 /// Reads the volumes and owners that may keep a Pod on the node. `replicated` are the workloads
@@ -103,7 +116,7 @@ pub(super) async fn constraints(
     lookups: &mut Lookups<'_>,
     target: &Target<'_>,
     pods: &[Pod],
-    pdbs: Vec<PodDisruptionBudget>,
+    pdbs: Pdbs,
     replicated: &BTreeSet<Workload>,
 ) -> Result<Constraints> {
     let mut constraints = Constraints {
@@ -147,7 +160,7 @@ fn may_be_pinned_by_volume(
     if pvc_names(pod).next().is_none() || constraints.mobility(pod, target) != Mobility::Movable {
         return false;
     }
-    let has_pdb = !pdb::covering(&constraints.pdbs, pod).is_empty();
+    let has_pdb = !constraints.pdbs.covering(pod).is_empty();
     match Group::for_pod(pod, target, constraints) {
         Group::Movable if target.reboots => true,
         // Without a reboot, a pinned Pod is evicted too, but it is never `LastReady`.
@@ -193,6 +206,7 @@ pub(super) async fn facts<'a>(
         target,
         constraints,
         losses: pdbs
+            .0
             .iter()
             .map(|pdb| Loss::new(pdb, pods, &staying))
             .collect(),
@@ -219,17 +233,6 @@ pub(super) async fn facts<'a>(
     })
 }
 
-/// Returns the Pods that cannot run until the node is back.
-pub(super) fn staying<'a>(
-    pods: &'a [Pod],
-    constraints: &Constraints,
-    target: &Target<'_>,
-) -> Vec<&'a Pod> {
-    pods.iter()
-        .filter(|pod| Group::for_pod(pod, target, constraints).goes_down_with_node(target))
-        .collect()
-}
-
 /// Returns the `candidates` whose Pod template names the node.
 async fn bound_workloads(
     surveyor: &mut Surveyor<'_>,
@@ -252,13 +255,13 @@ async fn served_elsewhere(
     lookups: &mut Lookups<'_>,
     node: &str,
     pinned: &[&Pod],
-    pdbs: &[PodDisruptionBudget],
+    pdbs: &Pdbs,
     recorded: &ReadyCounts,
 ) -> Result<BTreeSet<Workload>> {
     let candidates = pinned
         .iter()
         .copied()
-        .filter(|pod| pod.is_available() && !pdb::is_protected(pdbs, pod))
+        .filter(|pod| pod.is_available() && !pdbs.is_protected(pod))
         .filter_map(Workload::for_long_running_pod)
         .filter(|workload| recorded.get(workload) != Some(&1))
         .collect();
@@ -274,12 +277,11 @@ async fn awaited_volumes(
     node: &str,
     pods: &[Pod],
     pinned: &[&Pod],
-    pdbs: &[PodDisruptionBudget],
+    pdbs: &Pdbs,
 ) -> Result<BTreeSet<PvcName>> {
-    let is_managed = |pod: &Pod| pdb::is_managed(pdbs, pod);
+    let is_managed = |pod: &Pod| pdbs.is_managed(pod);
     let may_hold_volume = |pod: &&Pod| pvc_names(pod).next().is_some() && !is_managed(pod);
-    if pods.iter().any(|pod| pdb::may_await_detach(pdbs, pod)) && pinned.iter().any(may_hold_volume)
-    {
+    if pods.iter().any(|pod| pdbs.may_await_detach(pod)) && pinned.iter().any(may_hold_volume) {
         attached_pvcs(reconcile, lookups, node).await
     } else {
         Ok(BTreeSet::new())
@@ -297,7 +299,7 @@ pub(super) async fn discount_finished_pods(
         .iter_mut()
         .filter(|pdb| pdb::may_expect_finished_pods(pdb))
         .filter(|pdb| staying.iter().any(|pod| pdb::selects(pdb, pod)));
-    let lists = pdb::pod_lists(doubtful);
+    let lists = pod_lists(doubtful);
     for mut list in lists {
         let subtract = |pod: Pod| {
             for pdb in &mut list.subjects {
@@ -382,33 +384,6 @@ async fn pods(context: &Context, node: &str, reservation: &mut Reservation) -> R
     Ok(pods)
 }
 
-/// Drops the fields that a drain does not read. Returns `None` for a finished Pod, because the
-/// kubelet limits the number of running Pods, but finished Pods can pile up.
-pub(super) fn trim_unless_finished(mut pod: Pod) -> Option<Pod> {
-    if may_stay(&pod) {
-        return None;
-    }
-    let read = [
-        ANNOTATION_MIRROR,
-        ANNOTATION_SAFE_TO_EVICT,
-        untrusted::ANNOTATION_UNREADABLE,
-    ];
-    pod.annotations_mut()
-        .retain(|key, _| read.contains(&key.as_str()));
-    if let Some(spec) = &mut pod.spec {
-        spec.containers = Vec::new();
-        spec.init_containers = None;
-    }
-    if let Some(status) = &mut pod.status {
-        status.message = None;
-        status.init_container_statuses = None;
-        for container in status.container_statuses.iter_mut().flatten() {
-            container.last_state = None;
-        }
-    }
-    Some(pod)
-}
-
 /// Returns [`Facts::covered_by_role`]. After the cordon, the drain requests these evictions in any
 /// case, so it saves the lists.
 async fn covered_by_role(
@@ -423,7 +398,7 @@ async fn covered_by_role(
     for pod in pods {
         if target.since.is_none()
             && Rule::for_pod(pod, &facts) == Rule::AlwaysDenied
-            && let [pdb] = pdb::covering(&constraints.pdbs, pod)[..]
+            && let [pdb] = constraints.pdbs.covering(pod)[..]
             && let Some(owner) = OwnerId::named_by(&pod.metadata)
         {
             denied.push((pod, owner, pdb));
@@ -461,4 +436,14 @@ async fn with_sibling_outside(
         .visit(Scope::Workloads(&workloads), examine)
         .await?;
     Ok(found)
+}
+
+/// Returns the lists that have the Pods of these PDBs.
+pub(super) fn pod_lists<P: Borrow<PodDisruptionBudget>>(
+    pdbs: impl IntoIterator<Item = P>,
+) -> Vec<PodList<P>> {
+    label_query::pod_lists(pdbs.into_iter().map(|subject| {
+        let pdb: &PodDisruptionBudget = subject.borrow();
+        (pdb.namespace().unwrap_or_default(), pdb.key(), subject)
+    }))
 }

@@ -9,12 +9,11 @@ use operator_runtime::untrusted;
 use strum::{EnumIter, IntoEnumIterator as _, IntoStaticStr};
 
 use super::facts::{Constraints, Facts, Mobility, Target};
-use super::local_data::ANNOTATION_SAFE_TO_EVICT;
 use super::losses::Loss;
 use super::pdb;
-use super::pod::{explain_termination, full_name, is_stuck_terminating, pvc_names};
-use crate::annotations::claims::claimed_by;
-use crate::state::observed::name;
+use super::pod::{
+    ANNOTATION_SAFE_TO_EVICT, explain_termination, full_name, is_stuck_terminating, pvc_names,
+};
 use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::workload::Workload;
 
@@ -137,6 +136,17 @@ impl Group {
     }
 }
 
+/// Returns the Pods that cannot run until the node is back.
+pub(super) fn staying<'a>(
+    pods: &'a [Pod],
+    constraints: &Constraints,
+    target: &Target<'_>,
+) -> Vec<&'a Pod> {
+    pods.iter()
+        .filter(|pod| Group::for_pod(pod, target, constraints).goes_down_with_node(target))
+        .collect()
+}
+
 impl Rule {
     /// Returns the rule of a Pod. No other code classifies the Pods of a drain.
     pub(super) fn for_pod(pod: &Pod, facts: &Facts<'_>) -> Self {
@@ -158,7 +168,7 @@ impl Rule {
             Self::StuckTerminating => target.reboots && is_stuck_terminating(pod, target.now),
             Self::Terminating => pod.is_terminating(),
             Self::Returns => mobility == Mobility::Returns,
-            Self::BrokenAndDenied => target.reboots && pdb::blocks_unready_pod(pdbs, pod),
+            Self::BrokenAndDenied => target.reboots && pdbs.blocks_unready_pod(pod),
             Self::Forbidden if target.forbidding_option(pod).is_some() => {
                 can_move && (!target.reboots || never_allowed_loss(pod, facts).is_some())
             }
@@ -326,13 +336,13 @@ fn is_always_denied(pod: &Pod, facts: &Facts<'_>) -> bool {
 }
 
 fn is_left_to_operator(pod: &Pod, facts: &Facts<'_>) -> bool {
-    !facts.target.is_only_node() && pdb::is_managed(&facts.constraints.pdbs, pod)
+    !facts.target.is_only_node() && facts.constraints.pdbs.is_managed(pod)
 }
 
 fn is_last_ready(pod: &Pod, facts: &Facts<'_>) -> bool {
     Workload::for_long_running_pod(pod)
         .and_then(|workload| facts.last_ready.get(&workload))
-        .is_some_and(|last| last == name(pod))
+        .is_some_and(|last| pod.metadata.name.as_ref() == Some(last))
 }
 
 /// Returns `true` if the Pod looks like a database instance in a switchover, and may be evicted.
@@ -356,15 +366,11 @@ fn hands_over(pod: &Pod, facts: &Facts<'_>) -> bool {
 /// Returns `true` if an operation has claimed another node on which the Pod's workload was Ready.
 fn is_disrupted_elsewhere(pod: &Pod, facts: &Facts<'_>) -> bool {
     Workload::for_long_running_pod(pod).is_some_and(|workload| {
-        facts
-            .target
-            .other_nodes()
-            .filter(|node| claimed_by(node).is_some())
-            .any(|node| {
-                RecordedWorkloads::from_node(node)
-                    .ready
-                    .contains_key(&workload)
-            })
+        facts.target.claimed_nodes.iter().any(|node| {
+            RecordedWorkloads::from_node(node)
+                .ready
+                .contains_key(&workload)
+        })
     })
 }
 

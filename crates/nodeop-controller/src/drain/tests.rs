@@ -11,8 +11,9 @@ use super::choose::*;
 use super::evict::*;
 use super::facts::*;
 use super::losses::Loss;
+use super::plan::permanent_blocker;
 use super::pod::*;
-use super::read::*;
+use super::rules::{Rule, staying};
 use crate::state::entry::StepOutcome;
 use crate::state::observed::OwnerId;
 use crate::state::reason::WaitReason;
@@ -59,6 +60,8 @@ impl<'a> Setting<'a> {
         let target = Target {
             node: "a",
             nodes,
+            usable_nodes: nodes.get("b").map(AsRef::as_ref).into_iter().collect(),
+            claimed_nodes: Vec::new(),
             options,
             reboots: false,
             stays_cordoned: false,
@@ -88,6 +91,7 @@ impl<'a> Setting<'a> {
             losses: self
                 .constraints
                 .pdbs
+                .0
                 .iter()
                 .map(|pdb| Loss::new(pdb, pods, &staying))
                 .collect(),
@@ -128,7 +132,6 @@ fn fate(pod: &Pod, setting: &Setting<'_>) -> String {
         why(&choice.ending).map(|why| format!("ends: {why}")),
         choice
             .kept
-            .0
             .first()
             .map(|kept| format!("stays: {}", kept.left.why)),
         why(&choice.forbidden).map(|why| format!("forbidden: {why}")),
@@ -240,41 +243,19 @@ fn pod_without_other_node_stays_until_reboot() {
     let bound = json!({"spec": {"nodeSelector": {"disk": "fast"}}});
     let alone = nodes(&["a"]);
     let two = nodes(&["a", "b"]);
-    let with_b = |changes: &Value| {
-        let mut all = nodes(&["a"]);
-        let mut node = serde_json::to_value(&*two["b"]).unwrap();
-        fake_apiserver::merge(&mut node, changes);
-        all.insert("b".to_owned(), Arc::new(as_read(&node)));
-        all
-    };
-    let closed = with_b(&json!({"spec": {"unschedulable": true}}));
-    let ours = "shop/rollout@uid-1";
-    let drained = with_b(
-        &json!({"spec": {"unschedulable": true}, "metadata": {"annotations":
-        {"operator.kairos.io/claimed-by": ours, "operator.kairos.io/cordoned-by": ours}}}),
-    );
-    let down_since = |second| {
-        let ready = json!({"type": "Ready", "status": "Unknown", "lastTransitionTime": at(second)});
-        with_b(&json!({"status": {"conditions": [ready]}}))
-    };
-    for (nodes, changes, expected) in [
-        (&down_since(-1739), &json!({}), "is evicted"),
-        (&down_since(-1740), &json!({}), stays),
-        (&two, &json!({}), "is evicted"),
-        (&two, &bound, stays),
-        (&alone, &json!({}), stays),
-        (&closed, &json!({}), stays),
-        (&drained, &json!({}), "is evicted"),
+    for (nodes, is_usable, changes, expected) in [
+        (&two, true, &json!({}), "is evicted"),
+        (&two, true, &bound, stays),
+        (&two, false, &json!({}), stays),
+        (&alone, false, &json!({}), stays),
     ] {
-        assert_eq!(
-            fate(&pod(changes), &Setting::with_reboot(&options, nodes)),
-            expected,
-            "{changes}"
-        );
-        assert_eq!(
-            fate(&pod(changes), &Setting::without_reboot(&options, nodes)),
-            "is evicted"
-        );
+        let mut setting = Setting::with_reboot(&options, nodes);
+        if !is_usable {
+            setting.target.usable_nodes.clear();
+        }
+        assert_eq!(fate(&pod(changes), &setting), expected, "{changes}");
+        setting.target.reboots = false;
+        assert_eq!(fate(&pod(changes), &setting), "is evicted");
     }
 }
 
@@ -338,23 +319,18 @@ fn slow_termination_is_explained() {
 
 #[test]
 fn permanent_blocker_names_forbidden_pods() {
-    let nodes = nodes(&["a", "b"]);
-    let options = options();
-    let setting = Setting::without_reboot(&options, &nodes);
-    let bare = |name: &str| pod(&json!({"metadata": {"name": name, "ownerReferences": null}}));
-    let choice = setting.choose(vec![bare("4"), bare("3"), bare("2"), bare("1")]);
-    let message = choice.permanent_blocker().unwrap();
-    let why = "(without a controller, spec.drainOptions.force is false)";
+    let blocked = |name| RemainingPod {
+        is_blocked: true,
+        pod: format!("shop/{name}"),
+        why: "why".to_owned(),
+    };
+    let mut choice = PodChoice::default();
+    choice.evict.push((Pod::default(), Rule::Movable));
+    assert_eq!(permanent_blocker(&choice), None);
+    choice.forbidden = [4, 3, 2, 1].map(blocked).into();
     assert_eq!(
-        message,
-        format!(
-            "the drain may not evict 4 Pods: shop/1 {why}, shop/2 {why}, shop/3 {why}, and 1 \
-             more"
-        )
-    );
-    assert_eq!(
-        setting.choose(vec![pod(&json!({}))]).permanent_blocker(),
-        None
+        permanent_blocker(&choice).unwrap(),
+        "the drain may not evict 4 Pods: shop/1 (why), shop/2 (why), shop/3 (why), and 1 more"
     );
 }
 

@@ -115,7 +115,7 @@ async fn check_all(
         Some(plan) if !plan.is_done() => {
             return Ok(Check::Failed(Unmet::NotDrained(node, Box::new(plan))));
         }
-        Some(plan) => plan.kept_pods().clone(),
+        Some(plan) => plan.kept_pods(),
         None => KeptPods::default(),
     };
     // Only the Job needs a dry run. The controller creates the reboot Pod itself, so it sees a

@@ -64,7 +64,33 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::parse;
+    use crate::testing::{as_read, at, parse};
+
+    #[test]
+    fn node_takes_pods_after_operation_or_short_outage() {
+        let ready = |status, since| {
+            let ready = json!({"type": "Ready", "status": status, "lastTransitionTime": at(since)});
+            json!({"status": {"conditions": [ready]}})
+        };
+        let ours = "shop/rollout@uid-1";
+        let claim =
+            json!({"operator.kairos.io/claimed-by": ours, "operator.kairos.io/cordoned-by": ours});
+        let cordon = json!({"unschedulable": true});
+        for (changes, expected) in [
+            (json!({}), true),
+            (ready("Unknown", -1739), true),
+            (ready("Unknown", -1740), false),
+            (json!({"spec": cordon}), false),
+            (
+                json!({"spec": cordon, "metadata": {"annotations": claim}}),
+                true,
+            ),
+        ] {
+            let mut node = ready("True", -9000);
+            fake_apiserver::merge(&mut node, &changes);
+            assert_eq!(takes_pods(&as_read(&node), at(60)), expected, "{changes}");
+        }
+    }
 
     #[test]
     fn is_losing_pods_from_draining_until_soaking() {

@@ -381,11 +381,7 @@ async fn pod_findings<'a>(
                         .extend(result.as_ref().err().and_then(missing_permission));
                 }
                 let on_node = |reason, message| PreviewBlocker::on_node(name, reason, message);
-                let kept = plan
-                    .kept_pods()
-                    .clone()
-                    .without_own_controllers()
-                    .messages();
+                let kept = plan.kept_pods().without_own_controllers().messages();
                 found.warnings.extend(
                     kept.into_iter()
                         .map(|kept| on_node(NodeReason::PodsKept, kept)),

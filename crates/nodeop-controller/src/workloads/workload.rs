@@ -16,11 +16,13 @@ pub(crate) const ADDON_NAMESPACE: &str = "kube-system";
 /// The names of this operator's Deployments, without a prefix that Kustomize may add.
 /// The warnings of a preview omit them, because they keep their state in the cluster.
 pub(crate) const OWN_DEPLOYMENTS: [&str; 4] = [
-    "nodeop-controller",
+    NODEOP_CONTROLLER,
     "upgrade-controller",
     "artifact-controller",
     "node-labeller",
 ];
+/// The Deployment that performs the drains.
+pub(crate) const NODEOP_CONTROLLER: &str = "nodeop-controller";
 /// Maximum length of the kind and the name of an object in Kubernetes.
 const MAX_KIND_LENGTH: usize = 63;
 const MAX_NAME_LENGTH: usize = 253;

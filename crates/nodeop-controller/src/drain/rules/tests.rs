@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use api_types::names::{ANNOTATION_CLAIMED_BY, ANNOTATION_WORKLOADS};
+use api_types::names::ANNOTATION_WORKLOADS;
 use serde_json::{Value, json};
 use strum::EnumMessage as _;
 
 use super::*;
-use crate::drain::needs::Need;
+use crate::drain::facts::Need;
 use crate::drain::tests::{Setting, nodes, options, owner, pod};
 use crate::testing::{Pdb, as_read, at};
 
@@ -17,6 +17,8 @@ enum Given {
     Pod(Value),
     Pdb(Pdb),
     OtherNode(Value),
+    /// An operation has claimed the other node.
+    Claimed,
     /// The Pod's node has got a taint since the Pod was scheduled.
     Taint(&'static str, &'static str),
     OnlyNode,
@@ -58,7 +60,12 @@ fn rule(given: &[Given]) -> Rule {
     let mut setting = Setting::with_reboot(&options, &nodes);
     for given in given {
         match given {
-            Given::Pdb(pdb) => setting.constraints.pdbs.push(as_read(&pdb.for_app("web"))),
+            Given::Pdb(pdb) => setting
+                .constraints
+                .pdbs
+                .0
+                .push(as_read(&pdb.for_app("web"))),
+            Given::Claimed => setting.target.claimed_nodes = vec![&nodes["b"]],
             Given::NoReboot => setting.target.reboots = false,
             Given::CordonedByHand => setting.target.stays_cordoned = true,
             Given::TemplateNamesNode => setting.constraints.bound = [workload()].into(),
@@ -278,13 +285,23 @@ fn operator_decides_unless_single_node() {
 /// no other node, or the Pod was created during the drain.
 #[test]
 fn unready_instance_without_pdb_hands_over() {
-    let annotations = json!({ANNOTATION_CLAIMED_BY: "shop/other@9",
-        ANNOTATION_WORKLOADS: r#"{"ready":{"Cluster shop/o":3}}"#});
-    let claimed = Given::OtherNode(json!({"metadata": {"annotations": annotations}}));
-    for given in [claimed, Given::CordonedByHand, Given::OnlyNode, new()] {
+    let annotations = json!({ANNOTATION_WORKLOADS: r#"{"ready":{"Cluster shop/o":3}}"#});
+    let recorded = || Given::OtherNode(json!({"metadata": {"annotations": annotations}}));
+    for given in [
+        Given::Claimed,
+        Given::CordonedByHand,
+        Given::OnlyNode,
+        new(),
+    ] {
+        assert_eq!(
+            rule(&[pinned(), postgres(), unready(), recorded(), given]),
+            Rule::Pinned
+        );
+    }
+    for given in [recorded(), Given::Claimed] {
         assert_eq!(
             rule(&[pinned(), postgres(), unready(), given]),
-            Rule::Pinned
+            Rule::HandsOver
         );
     }
     assert_eq!(rule(&[pinned(), postgres(), unready()]), Rule::HandsOver);
