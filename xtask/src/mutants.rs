@@ -25,7 +25,14 @@ const CONFIG: &str = ".cargo/mutants.toml";
 /// The name of some tests, and the arguments with which cargo-mutants runs them.
 type Pass = (&'static str, &'static [&'static str]);
 
-const UNIT_TESTS: Pass = ("the unit tests", &["--cargo-arg=--lib"]);
+const UNIT_TESTS: Pass = (
+    "the unit tests",
+    // The tests of the controller's reconciles also cover its library workload-rules.
+    &[
+        "--cargo-arg=--lib",
+        "--cargo-arg=--package=nodeop-controller",
+    ],
+);
 const MODEL: Pass = (
     "the model",
     // Select the package with `--cargo-arg`, because `--test-package` would not apply to the

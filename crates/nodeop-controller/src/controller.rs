@@ -24,6 +24,7 @@ use operator_runtime::reconcile::run_controller;
 use operator_runtime::run::Runtime;
 use operator_runtime::watch::{cached, resilient_watch};
 use tokio::sync::OnceCell;
+use workload_rules::owner::controller;
 
 use crate::args::Args;
 use crate::context::drain_memory_limit::DrainMemory;
@@ -33,7 +34,7 @@ use crate::context::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, Rec
 use crate::context::{Caches, Context, WatchedNodeOp};
 use crate::metrics::Metrics;
 use crate::reconcile;
-use crate::state::observed::{controller, job_result, label, progress, trim_node, trim_pod};
+use crate::state::observed::{job_result, label, progress, trim_node, trim_pod};
 use crate::teardown::sweep::sweep_forever;
 
 /// Maximum delay between two attempts to find the image of the node agent.

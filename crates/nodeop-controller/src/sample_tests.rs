@@ -3,6 +3,7 @@
 use api_types::names::ANNOTATION_FAILED_SYSTEM;
 use contracts::samples;
 use serde_json::json;
+use workload_rules::record::RecordedWorkloads;
 
 use crate::annotations::claims::Owner;
 use crate::annotations::commands::Mark;
@@ -10,7 +11,6 @@ use crate::annotations::verification::PendingVerification;
 use crate::annotations::verified::Verified;
 use crate::state::system::runs_failed_system;
 use crate::testing::parse;
-use crate::workloads::record::RecordedWorkloads;
 
 #[test]
 fn samples_of_pending_verification_survive() {

@@ -7,7 +7,6 @@ pub(crate) mod explanation;
 pub(crate) mod image;
 pub(crate) mod label_query;
 pub(crate) mod observed;
-pub(crate) mod placement;
 pub(crate) mod reason;
 pub(crate) mod requeue;
 pub(crate) mod stall;

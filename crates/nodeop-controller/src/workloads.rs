@@ -1,17 +1,18 @@
-//! Guarantee G9: what was Ready before a node's disruption has to be Ready again.
+//! Guarantee G9: what was Ready before a node's disruption has to be Ready again. The rules are in
+//! the crate `workload_rules`, and this module does their requests.
 //!
-//! When a node is claimed, `inventory` stores a `record` of its workloads. The node then waits for
-//! them twice. Each wait is a pure state machine, with a thin module that does its requests:
+//! When a node is claimed, `inventory` stores a record of its workloads. The node then waits for
+//! them twice:
 //!
 //! | the node waits for | state machine (**start there**) | requests |
 //! | --- | --- | --- |
-//! | the replacements of its evicted Pods | `before_command` | `replacements` |
-//! | its workloads to come back and stay Ready | `after_reboot` | `soak` |
+//! | the replacements of its evicted Pods | [`workload_rules::wait::before_command`] | `replacements` |
+//! | its workloads to come back and stay Ready | [`workload_rules::wait::after_reboot`] | `soak` |
 //!
 //! A reconcile of either wait has the same four stages:
 //!
-//! 1. Load the wait's state and its `timer` from the node's entry in the status.
-//! 2. `read` the Pods of the recorded workloads into `counts`.
+//! 1. Load the wait's state and its timer from the node's entry in the status.
+//! 2. `read` the Pods of the recorded workloads into counts.
 //! 3. Call `Wait::next`, which returns the next state and an action.
 //! 4. Store that state, and carry out the action. If other nodes have broken Pods, the step
 //!    returns them as suspects, which the pass then fails with `fail_nodes`.
@@ -32,32 +33,17 @@
 //!
 //! This module may depend on `observe` and its dependencies.
 
-mod after_reboot;
-pub(crate) mod before_command;
 pub(crate) mod census;
-pub(crate) mod counts;
 mod evidence;
 pub(crate) mod fail_nodes;
 pub(crate) mod healed_nodes;
-pub(crate) mod health;
-pub(crate) mod ids;
 pub(crate) mod inventory;
 mod log;
-pub(crate) mod owner;
 mod owners;
 pub(crate) mod pdb_lock;
 pub(crate) mod read;
-pub(crate) mod record;
 pub(crate) mod replacements;
-mod replicas;
 pub(crate) mod shortfall;
 pub(crate) mod soak;
-pub(crate) mod spread;
 pub(crate) mod survey;
 pub(crate) mod taints_and_devices;
-#[cfg(test)]
-mod testing;
-mod timer;
-mod totals;
-mod unready;
-pub(crate) mod workload;

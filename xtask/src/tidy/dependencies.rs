@@ -9,7 +9,10 @@ const FOUNDATION: [&str; 2] = ["api-types", "operator-runtime"];
 /// The crate of the foundation that a leaf crate can use.
 const WIRE_NAMES: &str = "api-types";
 /// The parts of one controller that are crates of their own, each after that controller.
-const LIBRARIES: [(&str, &str); 1] = [("nodeop-controller", "health-checks")];
+const LIBRARIES: [(&str, &str); 2] = [
+    ("nodeop-controller", "health-checks"),
+    ("nodeop-controller", "workload-rules"),
+];
 /// The crate that only tests of controllers use. It depends on no crate of this workspace either.
 const FAKE_API_SERVER: &str = "fake-apiserver";
 /// The crate with the samples of stored data, which the tests of any crate may read.

@@ -60,7 +60,9 @@ fn claims_purity(text: &str) -> bool {
 
 /// Returns the path of a file's module, which is also the directory of its submodules.
 fn module(path: &str) -> &str {
-    path.trim_end_matches(".rs").trim_end_matches("/mod")
+    path.trim_end_matches(".rs")
+        .trim_end_matches("/mod")
+        .trim_end_matches("/lib")
 }
 
 /// Returns `true` if the file is one of these modules or a submodule, and not a test.
@@ -110,6 +112,18 @@ fn age() { Timestamp::now(); }
                 [2, 3, 4].map(|line| format!("{path}:{line}"))
             );
         }
+    }
+
+    #[test]
+    fn pure_lib_covers_its_crate() {
+        let files = [
+            ("crates/carrot/src/lib.rs", "//! Rules. Pure: no client."),
+            ("crates/carrot/src/drain/rules.rs", "use kube::Client;"),
+            ("crates/turnip/src/drain/rules.rs", "use kube::Client;"),
+        ];
+        let findings = check(&files.map(|(path, text)| (path.to_owned(), text.to_owned())));
+        assert_eq!(findings.len(), 1);
+        assert!(findings[0].starts_with("crates/carrot/"));
     }
 
     #[test]

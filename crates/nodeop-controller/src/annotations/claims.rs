@@ -56,12 +56,13 @@ use kube::{Resource, ResourceExt as _};
 use operator_runtime::api::Result;
 use operator_runtime::names::is_object_name;
 use operator_runtime::report::Report;
+use workload_rules::owner::controller;
 
 use crate::annotations::node_record::NodeRecord;
 use crate::annotations::verification::PendingVerification;
 use crate::context::Context;
 use crate::objects::label_value;
-use crate::state::observed::{annotation, controller, cordon_managers};
+use crate::state::observed::{annotation, cordon_managers};
 
 /// The field managers that `spec.unschedulable` can have if this controller has set it. If an
 /// object has more than ten managers, the API server merges the oldest into `ancient-changes`.

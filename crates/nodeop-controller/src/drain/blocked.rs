@@ -8,17 +8,17 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt;
 use operator_runtime::api::Result;
+use workload_rules::counts::PodCounts;
+use workload_rules::drain::pdb;
+use workload_rules::drain::pod::pvc_names;
+use workload_rules::workload::Workload;
 
-use super::pdb;
 use super::plan::DrainPlan;
-use super::pod::pvc_names;
 use super::read::pod_lists;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::stall::{self, STALL_THRESHOLD};
-use crate::workloads::counts::PodCounts;
 use crate::workloads::read::count_together;
 use crate::workloads::shortfall::{self, Shortfall};
-use crate::workloads::workload::Workload;
 
 /// Time in which Kubernetes replaces a Pod that is gone, or updates the status of a PDB.
 const REACTION_TIME: SignedDuration = SignedDuration::from_secs(10);

@@ -8,8 +8,8 @@
 //! A stage starts when each Pod of the earlier stages is gone or has been denied. It does not wait
 //! for denied Pods: [Longhorn's PDB], for example, stays closed until the volumes of the later
 //! stages are detached. The second wave also waits for the replacements; see
-//! `workloads::before_command`. And it waits for a Job whose PDB keeps it on the node, because that
-//! may be the backup of a pinned database.
+//! `workload_rules::wait::before_command`. And it waits for a Job whose PDB keeps it on the node,
+//! because that may be the backup of a pinned database.
 //!
 //! The only Ready Pod of an admission webhook has its own stage. If the webhook fails closed, that
 //! stage does not wait, because the replacements of the others are at worst created later. If it
@@ -32,12 +32,15 @@ use operator_runtime::api::{ApiError, ErrorKind, Result};
 use operator_runtime::names::truncate;
 use operator_runtime::webhook;
 use tokio::time::Instant;
+use workload_rules::drain::pdb::Pdbs;
+use workload_rules::drain::pod::RemainingPod;
+use workload_rules::drain::rules::{PodAction, Rule};
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::wait::before_command::DrainState;
+use workload_rules::workload::{ReadyCounts, Workload};
 
 use super::last_ready::replacement_timeout;
-use super::pdb::Pdbs;
 use super::plan::{DrainPlan, describe_pods};
-use super::pod::RemainingPod;
-use super::rules::{PodAction, Rule};
 use super::webhooks::Webhooks;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -45,9 +48,6 @@ use crate::state::entry::StepOutcome;
 use crate::state::explanation::Explanation;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
-use crate::workloads::before_command::DrainState;
-use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of evictions of one node that are in flight.
 const EVICTIONS_IN_FLIGHT: usize = 8;

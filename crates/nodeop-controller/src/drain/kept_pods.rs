@@ -1,8 +1,8 @@
 //! Reports the Pods that will restart in place.
 
 use api_types::nodeop::{KeptVolume, NodeReason, NodeStatus};
+use workload_rules::drain::choose::KeptPod;
 
-use super::choose::KeptPod;
 use crate::state::entry::{MAX_MESSAGE_BYTES, set_warning};
 
 /// Maximum number of Pods that the warning about a restart in place names.

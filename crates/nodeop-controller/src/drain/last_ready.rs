@@ -8,20 +8,20 @@ use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::Result;
+use workload_rules::drain::facts::{Constraints, Mobility, Target};
+use workload_rules::drain::rules::Group;
+use workload_rules::ids::Runs;
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::workload::Workload;
 
-use super::facts::{Constraints, Mobility, Target};
 use super::lookups::Lookups;
-use super::rules::Group;
 use super::volumes;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::warning;
 use crate::state::explanation::Explanation;
 use crate::state::observed::name;
 use crate::state::stall;
-use crate::workloads::ids::Runs;
 use crate::workloads::read::count_pods;
-use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::workload::Workload;
 use crate::workloads::{replacements, shortfall};
 
 /// Returns the workloads in the node's `record` that had several Ready Pods before its drain, or

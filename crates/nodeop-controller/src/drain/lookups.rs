@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use operator_runtime::api::Result;
+use workload_rules::health::SurveyedPod;
+use workload_rules::spread::Spread;
+use workload_rules::workload::Workload;
 
 use crate::context::listings::{Coverage, Freshness, Query};
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::workloads::health::SurveyedPod;
-use crate::workloads::spread::Spread;
 use crate::workloads::survey::Surveyor;
-use crate::workloads::workload::Workload;
 
 /// Number of workloads beyond which the earlier ones are forgotten.
 const MAX_SPREADS: usize = 4000;

@@ -16,23 +16,23 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::untrusted::PodMounts;
+use workload_rules::drain::candidate::Candidate;
+use workload_rules::drain::facts::{Constraints, Need, PvcName, Target};
+use workload_rules::drain::pod::{full_name, pvc_names};
+use workload_rules::drain::rules::Group;
+use workload_rules::health::{Proof, SurveyedPod};
+use workload_rules::ids::revision_id;
+use workload_rules::owner::{Desired, Wanted};
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::workload::Workload;
 
-use super::candidate::Candidate;
-use super::facts::{Constraints, Need, PvcName, Target};
 use super::lookups::Lookups;
-use super::pod::{full_name, pvc_names};
-use super::rules::Group;
 use super::volumes::attached_pvcs;
 use super::webhooks::Webhooks;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
-use crate::workloads::health::{Proof, SurveyedPod};
-use crate::workloads::ids::revision_id;
-use crate::workloads::owner::{Desired, Wanted};
 use crate::workloads::read::ready_in_cluster;
-use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::survey::{Scope, Surveyor, on_node};
-use crate::workloads::workload::Workload;
 
 /// Maximum number of owners that one plan reads for each question, which is the default limit of a
 /// node's Pods.

@@ -6,22 +6,22 @@ use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use operator_runtime::api::Result;
+use workload_rules::drain::choose::{PodChoice, choose};
+use workload_rules::drain::facts::Need;
+use workload_rules::drain::pdb::Pdbs;
+use workload_rules::drain::pod::{RemainingPod, full_name};
+use workload_rules::drain::rules::staying;
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::workload::{ReadyCounts, Workload};
 
-use super::choose::{PodChoice, choose};
-use super::facts::Need;
 use super::kept_pods::KeptPods;
 use super::lookups::Lookups;
-use super::pdb::Pdbs;
-use super::pod::{RemainingPod, full_name};
-use super::rules::staying;
 use super::{last_ready, needs, read};
 use crate::context::drain_memory_limit::Reservation;
 use crate::context::listings::{Coverage, Freshness};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::explanation::Explanation;
 use crate::state::text::first_few;
-use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// What a drain of one node would do now.
 #[derive(Debug)]

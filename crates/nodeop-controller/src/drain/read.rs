@@ -11,13 +11,17 @@ use k8s_openapi::api::core::v1::{Node, Pod, Volume};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
+use workload_rules::drain::facts::{Constraints, Facts, Mobility, PvcName, Target};
+use workload_rules::drain::losses::Loss;
+use workload_rules::drain::pdb::{self, Pdbs};
+use workload_rules::drain::pod::{full_name, may_stay, pvc_names, trim_unless_finished, volumes};
+use workload_rules::drain::rules::{Group, Rule, staying};
+use workload_rules::health::SurveyedPod;
+use workload_rules::owner::OwnerId;
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::workload::{ReadyCounts, Workload};
 
-use super::facts::{Constraints, Facts, Mobility, PvcName, Target};
 use super::lookups::Lookups;
-use super::losses::Loss;
-use super::pdb::{self, Pdbs};
-use super::pod::{full_name, may_stay, pvc_names, trim_unless_finished, volumes};
-use super::rules::{Group, Rule, staying};
 use super::volumes::{attached_pvcs, of_pvcs};
 use crate::annotations::claims::{claimed_by, cordoned_by};
 use crate::context::Context;
@@ -26,11 +30,8 @@ use crate::context::listings::Listed as _;
 use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::label_query::{self, LabelQuery, PodList};
-use crate::state::observed::{OwnerId, name};
-use crate::workloads::health::SurveyedPod;
-use crate::workloads::record::RecordedWorkloads;
+use crate::state::observed::name;
 use crate::workloads::survey::{Scope, Surveyor, on_node};
-use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of owners that one plan reads to learn whether they name the node.
 const MAX_OWNERS_READ: usize = 16;

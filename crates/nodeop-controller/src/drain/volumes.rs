@@ -10,15 +10,15 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use operator_runtime::api::Result;
 use operator_runtime::names::is_object_name;
+use workload_rules::drain::facts::PvcName;
+use workload_rules::drain::pod::{may_stay, pvc_names};
+use workload_rules::workload::Workload;
 
-use super::facts::PvcName;
 use super::lookups::Lookups;
-use super::pod::{may_stay, pvc_names};
 use crate::context::listings::{Coverage, Freshness};
 use crate::context::{Context, READS_IN_FLIGHT};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::workloads::survey::on_node;
-use crate::workloads::workload::Workload;
 
 /// What a drain needs to know about a PersistentVolume that has a PVC.
 pub(super) struct BoundVolume {

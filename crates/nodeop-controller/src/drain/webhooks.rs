@@ -16,13 +16,13 @@ use kube::ResourceExt as _;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::names::is_object_name;
+use workload_rules::health::{Proof, SurveyedPod};
+use workload_rules::workload::{ReadyCounts, Workload};
 
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::label_query::{LabelQuery, pod_lists};
-use crate::workloads::health::{Proof, SurveyedPod};
 use crate::workloads::survey::{Scope, Surveyor};
-use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of Services that one call reads.
 const MAX_SERVICES_READ: usize = 100;

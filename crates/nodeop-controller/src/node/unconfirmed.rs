@@ -17,6 +17,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
 use operator_runtime::api::{Creation, Result};
+use workload_rules::owner::controller;
+use workload_rules::placement::has_substitute;
 
 use crate::annotations::claims::{Owner, cordoned_by};
 use crate::annotations::writer;
@@ -26,8 +28,7 @@ use crate::objects::job_name;
 use crate::objects::watchdog::{Resolution, resolving_pod};
 use crate::observe::admission::explain_error;
 use crate::state::explanation::Explanation;
-use crate::state::observed::{MIN_AGE, controller, failure, is_lost, label, result, state};
-use crate::state::placement::has_substitute;
+use crate::state::observed::{MIN_AGE, failure, is_lost, label, result, state};
 use crate::state::text::sentences;
 
 /// Why the container that confirms a change is still running, as it does in every healthy boot.

@@ -19,12 +19,13 @@ use operator_runtime::api::{Creation, Result};
 use operator_runtime::conditions;
 use operator_runtime::owners::is_controlled_by;
 use operator_runtime::report::Report;
+use workload_rules::owner::controller;
 
 use crate::context::Context;
 use crate::objects::post_rollout::{RolloutEnd, post_rollout_job, post_rollout_job_name};
 use crate::observe::admission::explain_error;
 use crate::observe::owning_upgrade;
-use crate::state::observed::{JobResult, controller, job_result};
+use crate::state::observed::{JobResult, job_result};
 
 /// Interval of the checks whether the upgrade has ended, which no watch reports.
 const UPGRADE_POLL: Duration = Duration::from_secs(5);

@@ -14,6 +14,8 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::{ApiError, ErrorKind, Result};
+use workload_rules::health::SETTLE_TIME;
+use workload_rules::workload::{OWN_DEPLOYMENTS, ReadyCounts, Workload};
 
 use crate::annotations::claims::cordoned_by;
 use crate::context::listings::Freshness;
@@ -29,11 +31,9 @@ use crate::rollout::{first_nodes, gates, unexamined};
 use crate::state::observed::unsuitable;
 use crate::state::reason::{REPAIR_CONTROL_PLANE, REPAIR_NODE};
 use crate::state::text::{first_few, sentences};
-use crate::state::timeouts::SETTLE_TIME;
 use crate::workloads::read::{ready_in_cluster, ready_on_node};
 use crate::workloads::shortfall;
 use crate::workloads::survey::Surveyor;
-use crate::workloads::workload::{OWN_DEPLOYMENTS, ReadyCounts, Workload};
 
 /// Maximum number of workloads that are checked for whether they keep a Ready Pod.
 const MAX_WORKLOADS: usize = 2000;

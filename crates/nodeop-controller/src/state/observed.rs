@@ -10,9 +10,7 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{
     ContainerState, ContainerStateTerminated, ContainerStatus, Node, Pod,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
-    ManagedFieldsEntry, ObjectMeta, OwnerReference,
-};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use k8s_openapi::jiff::SignedDuration;
 use kube::Resource;
 
@@ -49,45 +47,6 @@ const MAX_OUTPUT_BYTES: usize = 512;
 /// Returns the name of an object. It is empty only if no API server sent the object.
 pub(crate) fn name(object: &impl Resource) -> &str {
     object.meta().name.as_deref().unwrap_or_default()
-}
-
-/// Returns the owner that controls the object.
-pub(crate) fn controller(metadata: &ObjectMeta) -> Option<&OwnerReference> {
-    let owners = metadata.owner_references.as_ref()?;
-    owners.iter().find(|owner| owner.controller == Some(true))
-}
-
-/// The identity of an owner. Anyone can forge an owner reference, so trust it only if it equals the
-/// identity of a real object.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct OwnerId {
-    namespace: Option<String>,
-    kind: String,
-    name: String,
-    uid: String,
-}
-
-impl OwnerId {
-    /// Returns the identity of this object.
-    pub(crate) fn from_object<K: Resource<DynamicType = ()>>(owner: &K) -> Self {
-        Self {
-            namespace: owner.meta().namespace.clone(),
-            kind: K::kind(&()).into_owned(),
-            name: name(owner).to_owned(),
-            uid: owner.meta().uid.clone().unwrap_or_default(),
-        }
-    }
-
-    /// Returns the controller that this object claims to have.
-    pub(crate) fn named_by(object: &ObjectMeta) -> Option<Self> {
-        let reference = controller(object)?;
-        Some(Self {
-            namespace: object.namespace.clone(),
-            kind: reference.kind.clone(),
-            name: reference.name.clone(),
-            uid: reference.uid.clone(),
-        })
-    }
 }
 
 /// Drops the field managers of a Node that have not cordoned it. This saves memory, because the

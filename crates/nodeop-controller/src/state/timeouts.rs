@@ -41,7 +41,7 @@
 //!   timers, and `start_over` in `node::steps::disruption` clears all timers of a node that gives
 //!   up its drain. A caller must make sure that something else still bounds the wait.
 //! - The two waits for workloads are state machines that own their timers, and store them with
-//!   [`Timeouts::set_elapsed`]. See `workloads::timer`.
+//!   [`Timeouts::set_elapsed`]. See `workload_rules::wait::timer`.
 
 use std::ops::Range;
 
@@ -50,15 +50,13 @@ use api_types::nodeop::{NodeOpSpec, NodeReason, NodeStatus, NodeStep, Timers};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use strum::AsRefStr;
+use workload_rules::health::SETTLE_TIME;
+use workload_rules::wait::timer::WaitTimer;
 
 use crate::state::entry::{self, StepOutcome};
 use crate::state::explanation::Explanation;
 use crate::state::reason::{FailureReason, WaitReason};
 
-/// Minimum time for which the Pods on the node must stay Ready, because a container without a
-/// readiness probe is Ready until it crashes. This is ten seconds, plus one second because the
-/// status rounds times down.
-pub(crate) const SETTLE_TIME: SignedDuration = SignedDuration::from_secs(11);
 /// Time that a pull may take as long as it reports no error.
 const PULL_SECONDS: i64 = 2 * 3600;
 /// Time after which the controller stops trying to create the Job. An earlier attempt may have
@@ -447,6 +445,14 @@ impl Timeouts<'_> {
         let since_saved = is_running.then(|| self.observed.seconds(timers.updated.0, now));
         let saved = saved.copied().unwrap_or_default();
         saved.saturating_add(since_saved.unwrap_or_default())
+    }
+
+    /// Returns the timer of a wait for workloads.
+    pub(crate) fn wait_timer(&self, entry: &NodeStatus, timer: Timer, now: Timestamp) -> WaitTimer {
+        WaitTimer {
+            timeout_seconds: self.spec.rollout.workload_timeout().into(),
+            elapsed_seconds: self.elapsed(entry, timer, now),
+        }
     }
 
     /// Returns the seconds until a wait for this reason times out, which are negative after its

@@ -14,6 +14,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Resource as _;
 use operator_runtime::api::Result;
 use operator_runtime::report::Report;
+use workload_rules::placement::has_substitute;
 
 use crate::annotations::claims::{self, Cordon, Owner, claimed_by};
 use crate::annotations::marks::{Attempt, Service};
@@ -23,7 +24,6 @@ use crate::context::Context;
 use crate::node::preconditions::has_rebooted;
 use crate::node::unconfirmed::{self, Progress, describe_unresolved, until};
 use crate::objects::watchdog::Resolution;
-use crate::state::placement::has_substitute;
 use crate::state::text::sentences;
 use crate::state::timeouts::{restore_seconds, verify_seconds};
 use crate::workloads::inventory::{self, Ending};

@@ -19,6 +19,8 @@ use operator_runtime::api::Result;
 use operator_runtime::stored::Stored;
 use operator_runtime::{stored, untrusted};
 use tokio::time::Instant;
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::workload::ReadyCounts;
 
 use crate::annotations::claims::{Cordon, Owner, claimed_by, cordoned_by};
 use crate::annotations::node_record::NodeRecord;
@@ -28,9 +30,7 @@ use crate::cleanup::has_finalizer;
 use crate::context::{Context, WatchedNodeOp};
 use crate::state::observed::annotation;
 use crate::workloads::inventory::{self, Ending};
-use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::shortfall;
-use crate::workloads::workload::ReadyCounts;
 
 /// Interval of the sweep. A sweep that finds nothing sends no request.
 const INTERVAL: Duration = Duration::from_secs(10);

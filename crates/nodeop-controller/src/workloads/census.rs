@@ -15,14 +15,14 @@ use kube::ResourceExt as _;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
 use operator_runtime::names::short_hash;
+use workload_rules::counts::{MissingReplicas, PodCounts};
+use workload_rules::health::{Health, Proof, SurveyedPod};
+use workload_rules::owner::Desired;
+use workload_rules::unready::UnreadyPod;
+use workload_rules::workload::Workload;
 
-use super::counts::{MissingReplicas, PodCounts};
-use super::health::{Health, Proof, SurveyedPod};
-use super::owner::Desired;
 use super::read::is_ignored;
 use super::survey::{Scope, Surveyor};
-use super::unready::UnreadyPod;
-use super::workload::Workload;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 
@@ -269,13 +269,12 @@ impl Found {
         if self.tally.ready >= expected {
             return None;
         }
+        let mut pods = PodCounts::default();
+        pods.ready = self.tally.ready;
         let missing = MissingReplicas {
             workload: self.workload,
             expected,
-            pods: PodCounts {
-                ready: self.tally.ready,
-                ..PodCounts::default()
-            },
+            pods,
         };
         self.example
             .map(|example| ShortTemplate { missing, example })

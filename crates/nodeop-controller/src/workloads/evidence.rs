@@ -3,9 +3,7 @@
 //! A node that fails for its workloads records up to three of them. Each node of the rollback waits
 //! for these too, wherever their Pods run, and then records where they work and where they do not.
 //! The upgrade-controller decides from that whether the completed nodes follow. The rules are in
-//! `verdict`.
-
-mod verdict;
+//! `workload_rules::verdict`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,19 +15,19 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
+use workload_rules::counts::Evidence;
+use workload_rules::health::{SETTLE_TIME, SurveyedPod};
+use workload_rules::record::{RecordedWorkloads, raise};
+use workload_rules::unready::UnreadyPod;
+use workload_rules::verdict::{Host, Tally};
+use workload_rules::workload::{ReadyCounts, Workload};
 
-use self::verdict::{Host, Tally};
-use super::counts::Evidence;
-use super::health::SurveyedPod;
 use super::read::is_ignored;
-use super::record::{RecordedWorkloads, raise};
 use super::survey::{Scope, Surveyor};
-use super::unready::UnreadyPod;
-use super::workload::{ReadyCounts, Workload};
 use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
-use crate::state::timeouts::{SETTLE_TIME, min_ready};
+use crate::state::timeouts::min_ready;
 
 /// Maximum number of workloads that a failed node records, and that a rollback judges.
 const MAX_WORKLOADS: usize = 3;

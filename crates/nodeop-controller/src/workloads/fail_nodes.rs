@@ -7,12 +7,12 @@ use api_types::advice;
 use api_types::nodeop::{NodeOp, NodeState, NodeStatus};
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
+use workload_rules::counts::{Evidence, MAX_FAILED_UPGRADED_NODES, MissingReplicas};
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::unready::UnreadyPod;
 
-use super::counts::{Evidence, MAX_FAILED_UPGRADED_NODES, MissingReplicas};
 use super::evidence::broken_workloads;
 use super::inventory;
-use super::record::RecordedWorkloads;
-use super::unready::UnreadyPod;
 use crate::annotations::claims::claimed_by;
 use crate::annotations::node_record::NodeRecord;
 use crate::annotations::writer;

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::Result;
+use workload_rules::ids::Runs;
+use workload_rules::record::RecordedWorkloads;
 
-use super::ids::Runs;
 use super::read::count_workloads;
-use super::record::RecordedWorkloads;
 use crate::annotations::repair::{has_cordon_of_failure, needs_repair};
 use crate::observe::reconcile_context::ReconcileContext;
 

@@ -7,14 +7,14 @@ use api_types::nodeop::{CordonOwner, NodeOp, NodeStatus};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::api::Result;
+use workload_rules::health::SurveyedPod;
+use workload_rules::record::{RecordedWorkloads, raise};
+use workload_rules::totals::{EarlierRecords, Totals};
+use workload_rules::workload::Workload;
 
 use super::evidence::FailedUpgrade;
-use super::health::SurveyedPod;
 use super::read::{is_ignored, ready_on_node};
-use super::record::{RecordedWorkloads, raise};
 use super::survey::{Scope, Surveyor};
-use super::totals::{EarlierRecords, Totals};
-use super::workload::Workload;
 use crate::annotations::claims::{Cordon, Owner, claimed_by};
 use crate::annotations::node_record::NodeRecord;
 use crate::annotations::repair::has_cordon_of_failure;

@@ -1,8 +1,8 @@
 //! Explains the verdicts of both waits in the debug log. It names only chosen fields, because the
 //! objects of a workload can contain its owner's data.
 
-use super::counts::WorkloadCounts;
-use super::timer::WaitTimer;
+use workload_rules::counts::WorkloadCounts;
+use workload_rules::wait::timer::WaitTimer;
 
 /// Maximum number of places with unready Pods in one line.
 const MAX_LOCATIONS: usize = 4;

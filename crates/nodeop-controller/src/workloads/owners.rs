@@ -10,9 +10,9 @@ use kube::Resource;
 use operator_runtime::api::Result;
 use operator_runtime::names::truncate;
 use operator_runtime::untrusted;
+use workload_rules::owner::{Desired, Wanted};
+use workload_rules::workload::Workload;
 
-use super::owner::{Desired, Wanted};
-use super::workload::Workload;
 use crate::context::{Context, READS_IN_FLIGHT};
 use crate::state::label_query::LabelQuery;
 

@@ -7,8 +7,8 @@ use api_types::names::{ANNOTATION_WORKLOADS, LABEL_OPERATION};
 use k8s_openapi::api::core::v1::Node;
 use kube::api::ListParams;
 use operator_runtime::api::Result;
+use workload_rules::record::RecordedWorkloads;
 
-use super::record::RecordedWorkloads;
 use crate::annotations::claims::{claimed_by, unreadable_claimant};
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;

@@ -8,13 +8,13 @@ use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator_runtime::api::Result;
+use workload_rules::counts::{Location, MissingReplicas, PodCounts, WorkloadCounts};
+use workload_rules::health::{Health, Proof, SurveyedPod};
+use workload_rules::ids::Runs;
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::workload::{ReadyCounts, Workload};
 
-use super::counts::{Location, MissingReplicas, PodCounts, WorkloadCounts};
-use super::health::{Health, Proof, SurveyedPod};
-use super::ids::Runs;
-use super::record::RecordedWorkloads;
 use super::survey::{Scope, Surveyor};
-use super::workload::{ReadyCounts, Workload};
 use crate::annotations::repair::needs_repair;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;

@@ -1,17 +1,18 @@
 //! Waits for the replacements of evicted Pods before the command runs. The rules are in
-//! `before_command`.
+//! `workload_rules::wait::before_command`.
 
 use api_types::nodeop::{NodeStatus, NodeStep};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::Result;
+use workload_rules::counts::{MissingReplicas, WorkloadCounts};
+use workload_rules::ids::Runs;
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::wait::before_command::{
+    DrainState, ReplacementAction, Situation, Wait, releases_second_wave,
+};
+use workload_rules::workload::Workload;
 
-use super::before_command::{DrainState, ReplacementAction, Situation, Wait, releases_second_wave};
-use super::counts::{MissingReplicas, WorkloadCounts};
 use super::fail_nodes::{self, Suspect};
-use super::ids::Runs;
-use super::record::RecordedWorkloads;
-use super::timer::WaitTimer;
-use super::workload::Workload;
 use super::{log, read};
 use crate::annotations::repair::needs_repair;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -148,7 +149,7 @@ fn load(reconcile: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> Wa
     let timeouts = reconcile.timeouts(name(node), entry.step);
     Wait {
         state: entry.internal.replacements.clone().unwrap_or_default(),
-        timer: WaitTimer::from_entry(&timeouts, entry, Timer::Replacements, reconcile.now),
+        timer: timeouts.wait_timer(entry, Timer::Replacements, reconcile.now),
     }
 }
 

@@ -1,5 +1,7 @@
 //! The `Soaking` step: the node is uncordoned, its workloads come back, and the node and its Pods
-//! then stay Ready. The rules for the workloads are in `after_reboot`.
+//! then stay Ready. The rules for the workloads are in `workload_rules::wait::after_reboot`.
+
+mod situation;
 
 use api_types::NodeExt as _;
 use api_types::names::ANNOTATION_WORKLOADS;
@@ -8,15 +10,15 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use operator_runtime::api::Result;
+use workload_rules::counts::MissingReplicas;
+use workload_rules::ids::Runs;
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::wait::after_reboot::{Wait, WorkloadAction};
+use workload_rules::workload::Workload;
 
-use super::after_reboot::{Cluster, Wait, WorkloadAction};
-use super::counts::MissingReplicas;
+use self::situation::Cluster;
 use super::evidence::{self, Judgment};
 use super::fail_nodes::{self, Afterward, StepVerdict};
-use super::ids::Runs;
-use super::record::RecordedWorkloads;
-use super::timer::WaitTimer;
-use super::workload::Workload;
 use super::{log, read, shortfall, taints_and_devices};
 use crate::annotations::claims::cordoned_by;
 use crate::annotations::writer;
@@ -256,7 +258,7 @@ fn load(reconcile: &ReconcileContext<'_>, node: &Node, entry: &NodeStatus) -> Op
     let timeouts = reconcile.timeouts(name(node), entry.step);
     Some(Wait {
         state: entry.internal.workloads.clone()?,
-        timer: WaitTimer::from_entry(&timeouts, entry, Timer::Workloads, reconcile.now),
+        timer: timeouts.wait_timer(entry, Timer::Workloads, reconcile.now),
         soak_start: entry.internal.soak.as_ref().map(|soak| soak.since.0),
     })
 }

@@ -13,11 +13,11 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::ListParams;
 use operator_runtime::api::Result;
+use workload_rules::health::SurveyedPod;
+use workload_rules::owner::Desired;
+use workload_rules::workload::{ADDON_NAMESPACE, LABEL_TEMPLATE_HASH, Workload};
 
-use super::health::SurveyedPod;
-use super::owner::Desired;
 use super::owners::Owners;
-use super::workload::{ADDON_NAMESPACE, LABEL_TEMPLATE_HASH, Workload};
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::label_query::{PodList, pod_lists};

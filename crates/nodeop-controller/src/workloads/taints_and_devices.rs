@@ -10,15 +10,15 @@ use api_types::baseline::TaintsAndDevices;
 use api_types::nodeop::NodeStatus;
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::Result;
+use workload_rules::placement::persistent_taints;
+use workload_rules::record::RecordedWorkloads;
 
 use super::inventory;
-use super::record::RecordedWorkloads;
 use crate::annotations::writer;
 use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::StepOutcome;
 use crate::state::observed::is_device;
-use crate::state::placement::persistent_taints;
 use crate::state::reason::WaitReason;
 use crate::state::text::first_few;
 

@@ -10,6 +10,8 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use operator_runtime::api::{Result, unless_changed};
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::wait::before_command::DrainState;
 
 use super::pods::node_not_ready;
 use crate::annotations::claims::{self, Cordon, Scheduling, claimed_by};
@@ -26,10 +28,8 @@ use crate::state::entry::{StepOutcome, role, set_warning};
 use crate::state::explanation::Explanation;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::{stall, timeouts};
-use crate::workloads::before_command::DrainState;
 use crate::workloads::fail_nodes::{Afterward, StepVerdict};
 use crate::workloads::inventory::{self, Ending};
-use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::{healed_nodes, pdb_lock, replacements, shortfall, taints_and_devices};
 
 /// Maximum number of precondition checks in one call. A claim is followed by another check, and may

@@ -11,6 +11,8 @@ use k8s_openapi::api::core::v1::Node;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
 use operator_runtime::text::one_line;
+use workload_rules::placement::has_substitute;
+use workload_rules::record::RecordedWorkloads;
 
 use crate::annotations::claims::Cordon;
 use crate::annotations::marks::{Attempt, Service};
@@ -21,11 +23,9 @@ use crate::observe::capacity::takes_pods;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::{MAX_MESSAGE_BYTES, StepOutcome, failure, set_warning, warning};
 use crate::state::explanation::Explanation;
-use crate::state::placement::has_substitute;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::text::sentences;
 use crate::workloads::inventory::{self, Ending};
-use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::shortfall;
 
 /// Maximum size of the next step that a command names, in bytes.

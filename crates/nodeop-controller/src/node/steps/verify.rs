@@ -8,6 +8,8 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kairos_host::version::KubernetesMinor;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
+use workload_rules::placement::has_substitute;
+use workload_rules::record::RecordedWorkloads;
 
 use super::pods::{self, Created};
 use super::reboot::record_reports;
@@ -24,12 +26,10 @@ use crate::state::explanation::Explanation;
 use crate::state::observed::{
     MIN_AGE, Progress, annotation, describe_failure, is_lost, progress, state,
 };
-use crate::state::placement::has_substitute;
 use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::stall::is_stalled;
 use crate::state::text::sentences;
 use crate::state::timeouts::restart_verification;
-use crate::workloads::record::RecordedWorkloads;
 use crate::workloads::{soak, taints_and_devices};
 
 /// Waits until a new Pod has started on the node, and its verify command has succeeded.
