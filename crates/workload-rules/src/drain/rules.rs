@@ -2,6 +2,11 @@
 //!
 //! A Pod is *pinned* if its node selector, affinity, tolerations or volumes allow no other node. A
 //! PodDisruptionBudget (PDB) is *an operator's* if a custom resource owns the PDB or the Pod.
+//!
+//! A rule sees only a part of the Pod. To read a further annotation, keep it in
+//! [`trim_unless_finished`](super::pod::trim_unless_finished). To read a further field, list it in
+//! `untrusted/kinds.rs` of the operator-runtime. What takes a request is one of the [`Facts`],
+//! which `drain/read.rs` of the nodeop-controller reads.
 
 use api_types::PodExt as _;
 use k8s_openapi::api::core::v1::Pod;

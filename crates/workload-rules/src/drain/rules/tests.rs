@@ -8,6 +8,7 @@ use strum::EnumMessage as _;
 
 use super::*;
 use crate::drain::facts::Need;
+use crate::drain::pod::trim_unless_finished;
 use crate::drain::tests::{Setting, nodes, options, owner, pod};
 use crate::testing::{as_read, at};
 
@@ -59,7 +60,9 @@ fn rule(given: &[Given]) -> Rule {
             _ => {}
         }
     }
-    let pods = [pod(&changes)];
+    // The controller trims each Pod before the rules see it.
+    let pod = pod(&changes);
+    let pods = [trim_unless_finished(pod.clone()).unwrap_or(pod)];
     let workload = || Workload::for_pod(&pods[0]).unwrap();
     let options = options();
     let mut setting = Setting::with_reboot(&options, &nodes);
