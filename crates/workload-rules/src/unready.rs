@@ -7,6 +7,17 @@ use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod}
 use kube::ResourceExt as _;
 use operator_runtime::text::one_line;
 
+/// Reasons of containers whose image cannot be pulled. Source: `pkg/kubelet/images/types.go` in
+/// Kubernetes.
+pub const IMAGE_REASONS: [&str; 7] = [
+    "ErrImagePull",
+    "ImagePullBackOff",
+    "InvalidImageName",
+    "ErrImageNeverPull",
+    "ImageInspectError",
+    "RegistryUnavailable",
+    "SignatureValidationFailed",
+];
 /// Maximum size of a container's reason, and of the scheduler's message, in bytes.
 const MAX_REASON_BYTES: usize = 40;
 const MAX_SCHEDULER_BYTES: usize = 200;
@@ -96,9 +107,7 @@ impl Cause {
                 let previous = container.last_state.as_ref();
                 crash(&reason, previous.and_then(|run| run.terminated.as_ref()))
             }
-            "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
-                Self::NoImage(reason)
-            }
+            known if IMAGE_REASONS.contains(&known) => Self::NoImage(reason),
             "ContainerCreating" | "PodInitializing" => Self::Preparing(reason),
             _ => Self::NotCreated(reason),
         })
@@ -233,6 +242,23 @@ mod tests {
         }
         let slow = unready(Some("a"), &json!({"phase": "Running"}));
         assert!(slow.next_step().contains("workloadTimeoutSeconds"));
+    }
+
+    #[test]
+    fn each_failed_pull_lacks_image() {
+        for reason in [
+            "ErrImagePull",
+            "ImagePullBackOff",
+            "InvalidImageName",
+            "ErrImageNeverPull",
+            "ImageInspectError",
+            "RegistryUnavailable",
+            "SignatureValidationFailed",
+        ] {
+            let pod = unready(Some("a"), &json!({"containerStatuses": waiting(reason)}));
+            assert!(pod.lacks_image(), "{reason}");
+            assert!(pod.next_step().contains("registry"), "{reason}");
+        }
     }
 
     #[test]

@@ -233,6 +233,8 @@ mod tests {
         assert_eq!(health("False", running(), 60), Starting);
         assert_eq!(health("False", waiting("ContainerCreating"), 600), Broken);
         assert_eq!(health("False", waiting("CrashLoopBackOff"), 1), Broken);
-        assert_eq!(health("False", waiting("ImagePullBackOff"), 600), CannotRun);
+        for reason in ["ImagePullBackOff", "RegistryUnavailable"] {
+            assert_eq!(health("False", waiting(reason), 600), CannotRun, "{reason}");
+        }
     }
 }

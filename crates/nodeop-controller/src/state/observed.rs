@@ -13,6 +13,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use k8s_openapi::jiff::SignedDuration;
 use kube::Resource;
+use workload_rules::unready::IMAGE_REASONS;
 
 use crate::state::explanation::Explanation;
 use crate::state::image::Pull;
@@ -21,17 +22,6 @@ use crate::state::image::Pull;
 /// on is replaced at the same age.
 pub(crate) const MIN_AGE: SignedDuration = SignedDuration::from_secs(15);
 
-/// Reasons of containers whose image cannot be pulled. Source: `pkg/kubelet/images/types.go` in
-/// Kubernetes.
-const IMAGE_REASONS: [&str; 7] = [
-    "ErrImagePull",
-    "ImagePullBackOff",
-    "InvalidImageName",
-    "ErrImageNeverPull",
-    "ImageInspectError",
-    "RegistryUnavailable",
-    "SignatureValidationFailed",
-];
 /// Reasons of terminated containers whose command did not exit by itself: the node rebooted while
 /// it ran, or the runtime failed to start it. Sources: the CRI plugin of containerd, and
 /// `pkg/kubelet/kubelet_pods.go` in Kubernetes.
