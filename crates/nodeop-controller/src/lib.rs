@@ -15,7 +15,8 @@
 //! killed at any time. `docs/guarantees.md` says what this guarantees, and
 //! `docs/decisions/nodeop.md` has the state diagram of a node.
 //!
-//! The modules are layers, which ARCHITECTURE.md lists in order.
+//! The modules are layers, which ARCHITECTURE.md lists in order. Below them are two libraries:
+//! [`workload_rules`] and [`health_checks`].
 
 #![deny(clippy::disallowed_methods)]
 
