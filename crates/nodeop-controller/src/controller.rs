@@ -11,6 +11,7 @@ use api_types::{NodeExt as _, PodExt as _};
 use futures::future::LocalBoxFuture;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, future, stream};
+use health_checks::HealthChecks;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::runtime::reflector::store::Writer;
@@ -23,6 +24,7 @@ use operator_runtime::reconcile::run_controller;
 use operator_runtime::run::Runtime;
 use operator_runtime::watch::{cached, resilient_watch};
 use tokio::sync::OnceCell;
+use workload_rules::owner::controller;
 
 use crate::args::Args;
 use crate::context::drain_memory_limit::DrainMemory;
@@ -30,10 +32,9 @@ use crate::context::hints::Hints;
 use crate::context::listings::Listings;
 use crate::context::memory::{EvictionThrottles, Heartbeats, Outages, Pacing, RecentReads};
 use crate::context::{Caches, Context, WatchedNodeOp};
-use crate::health::HealthChecks;
 use crate::metrics::Metrics;
 use crate::reconcile;
-use crate::state::observed::{controller, job_result, label, progress, trim_node, trim_pod};
+use crate::state::observed::{job_result, label, progress, trim_node, trim_pod};
 use crate::teardown::sweep::sweep_forever;
 
 /// Maximum delay between two attempts to find the image of the node agent.

@@ -1,24 +1,26 @@
-//! Guarantee G9: what was Ready before a node's disruption has to be Ready again.
+//! Guarantee G9: what was Ready before a node's disruption has to be Ready again. The rules are in
+//! the crate `workload_rules`, and this module does their requests.
 //!
-//! When a node is claimed, `inventory` stores a `record` of its workloads. The node then waits for
-//! them twice. Each wait is a pure state machine, with a thin module that does its requests:
+//! When a node is claimed, `inventory` stores a record of its workloads. The node then waits for
+//! them twice:
 //!
 //! | the node waits for | state machine (**start there**) | requests |
 //! | --- | --- | --- |
-//! | the replacements of its evicted Pods | `before_command` | `replacements` |
-//! | its workloads to come back and stay Ready | `after_reboot` | `soak` |
+//! | the replacements of its evicted Pods | [`workload_rules::wait::before_command`] | `replacements` |
+//! | its workloads to come back and stay Ready | [`workload_rules::wait::after_reboot`] | `soak` |
 //!
 //! A reconcile of either wait has the same four stages:
 //!
-//! 1. Load the wait's state and its `timer` from the node's entry in the status.
-//! 2. `read` the Pods of the recorded workloads into `counts`.
+//! 1. Load the wait's state and its timer from the node's entry in the status.
+//! 2. `read` the Pods of the recorded workloads into counts.
 //! 3. Call `Wait::next`, which returns the next state and an action.
 //! 4. Store that state, and carry out the action. If other nodes have broken Pods, the step
 //!    returns them as suspects, which the pass then fails with `fail_nodes`.
 //!
-//! A count reads the `owners` of its workloads, to `visit` their Pods. A wait first counts only the
-//! workload that it was waiting for, which takes two requests. If `Wait::next` then says to keep
-//! waiting, that is the result. Any other result is discarded, and all workloads are counted.
+//! Each count is a `survey`, which reads the `owners` of its workloads to find their Pods. A wait
+//! first counts only the workload that it was waiting for, which takes two requests. If
+//! `Wait::next` then says to keep waiting, that is the result. Any other result is discarded, and
+//! all workloads are counted.
 //!
 //! An upgraded node also has to come back with the same `taints_and_devices`.
 //!
@@ -31,27 +33,17 @@
 //!
 //! This module may depend on `observe` and its dependencies.
 
-mod after_reboot;
-pub(crate) mod before_command;
 pub(crate) mod census;
-pub(crate) mod counts;
 mod evidence;
 pub(crate) mod fail_nodes;
 pub(crate) mod healed_nodes;
 pub(crate) mod inventory;
 mod log;
-pub(crate) mod owners;
+mod owners;
 pub(crate) mod pdb_lock;
-pub(crate) mod pods;
 pub(crate) mod read;
-pub(crate) mod record;
 pub(crate) mod replacements;
 pub(crate) mod shortfall;
 pub(crate) mod soak;
+pub(crate) mod survey;
 pub(crate) mod taints_and_devices;
-#[cfg(test)]
-mod testing;
-mod timer;
-mod unready;
-pub(crate) mod visit;
-pub(crate) mod workload;

@@ -8,8 +8,8 @@
 //! A stage starts when each Pod of the earlier stages is gone or has been denied. It does not wait
 //! for denied Pods: [Longhorn's PDB], for example, stays closed until the volumes of the later
 //! stages are detached. The second wave also waits for the replacements; see
-//! `workloads::before_command`. And it waits for a Job whose PDB keeps it on the node, because that
-//! may be the backup of a pinned database.
+//! `workload_rules::wait::before_command`. And it waits for a Job whose PDB keeps it on the node,
+//! because that may be the backup of a pinned database.
 //!
 //! The only Ready Pod of an admission webhook has its own stage. If the webhook fails closed, that
 //! stage does not wait, because the replacements of the others are at worst created later. If it
@@ -25,19 +25,22 @@ use api_types::PodExt as _;
 use api_types::nodeop::{DrainOptions, NodeStatus};
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::{Node, Pod};
-use k8s_openapi::api::policy::v1::{Eviction, PodDisruptionBudget};
+use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions};
 use kube::ResourceExt as _;
 use operator_runtime::api::{ApiError, ErrorKind, Result};
 use operator_runtime::names::truncate;
 use operator_runtime::webhook;
 use tokio::time::Instant;
+use workload_rules::drain::pdb::Pdbs;
+use workload_rules::drain::pod::RemainingPod;
+use workload_rules::drain::rules::{PodAction, Rule};
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::wait::before_command::DrainState;
+use workload_rules::workload::{ReadyCounts, Workload};
 
 use super::last_ready::replacement_timeout;
-use super::pdb;
-use super::plan::DrainPlan;
-use super::pod::{RemainingPod, describe_pods};
-use super::rules::{PodAction, Rule};
+use super::plan::{DrainPlan, describe_pods};
 use super::webhooks::Webhooks;
 use crate::context::Context;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -45,9 +48,6 @@ use crate::state::entry::StepOutcome;
 use crate::state::explanation::Explanation;
 use crate::state::observed::name;
 use crate::state::reason::WaitReason;
-use crate::workloads::before_command::DrainState;
-use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::workload::{ReadyCounts, Workload};
 
 /// Maximum number of evictions of one node that are in flight.
 const EVICTIONS_IN_FLIGHT: usize = 8;
@@ -183,7 +183,7 @@ impl DrainPlan {
         let mut stages: BTreeMap<Stage, Vec<&(Pod, Rule)>> = BTreeMap::new();
         for eviction @ (pod, rule) in &choice.evict {
             // The denial of a Job's eviction is what the status has to show, even if it is pinned.
-            let stage = if pdb::keeps_until_finished(&self.pdbs, pod) {
+            let stage = if self.pdbs.keeps_until_finished(pod) {
                 Stage::Movable
             } else {
                 Stage::for_pod(pod, *rule, &webhooks, &recorded)
@@ -206,7 +206,7 @@ impl DrainPlan {
         let has_webhook_clients = stages
             .range(..Stage::WebhookFailingOpen)
             .flat_map(|(_, pods)| pods)
-            .any(|(pod, _)| !pdb::may_await_detach(&self.pdbs, pod));
+            .any(|(pod, _)| !self.pdbs.may_await_detach(pod));
 
         let mut deferred = Vec::new();
         for (stage, pods) in stages {
@@ -319,13 +319,13 @@ impl DrainPlan {
             context.eviction_throttles.throttle(node, delay);
         }
         // The PDB that has denied the eviction may be newer than the index.
-        if may_be_denied_by_pdb(&error) && pdb::covering(&self.pdbs, pod).is_empty() {
+        if may_be_denied_by_pdb(&error) && self.pdbs.covering(pod).is_empty() {
             context.pdbs.forget(&pod.namespace().unwrap_or_default());
         }
         let mut left = not_evicted(pod, &error, &self.pdbs);
         // Longhorn lifts its PDB only when no volume is attached to the node.
         if let Some(kept) = self.choice.with_pvcs.first()
-            && pdb::may_await_detach(&self.pdbs, pod)
+            && self.pdbs.may_await_detach(pod)
             && may_be_denied_by_pdb(&error)
         {
             left.why = format!(
@@ -353,13 +353,9 @@ fn is_critical(pod: &Pod) -> bool {
 }
 
 /// Explains a failed eviction.
-pub(super) fn not_evicted(
-    pod: &Pod,
-    error: &ApiError,
-    pdbs: &[PodDisruptionBudget],
-) -> RemainingPod {
+pub(super) fn not_evicted(pod: &Pod, error: &ApiError, pdbs: &Pdbs) -> RemainingPod {
     if may_be_denied_by_pdb(error)
-        && let Some(why) = pdb::explain(&pdb::covering(pdbs, pod), pod)
+        && let Some(why) = pdbs.explain(pod)
     {
         return RemainingPod::blocked(pod, why);
     }

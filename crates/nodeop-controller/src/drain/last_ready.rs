@@ -8,20 +8,20 @@ use api_types::{NodeExt as _, PodExt as _};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::Result;
+use workload_rules::drain::facts::{Constraints, Mobility, Target};
+use workload_rules::drain::rules::Group;
+use workload_rules::ids::Runs;
+use workload_rules::record::RecordedWorkloads;
+use workload_rules::workload::Workload;
 
-use super::facts::{Constraints, Mobility, Target};
 use super::lookups::Lookups;
-use super::rules::Group;
-use super::{pdb, volumes};
-use crate::observe::capacity::takes_pods;
+use super::volumes;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::entry::warning;
 use crate::state::explanation::Explanation;
 use crate::state::observed::name;
 use crate::state::stall;
 use crate::workloads::read::count_pods;
-use crate::workloads::record::RecordedWorkloads;
-use crate::workloads::workload::Workload;
 use crate::workloads::{replacements, shortfall};
 
 /// Returns the workloads in the node's `record` that had several Ready Pods before its drain, or
@@ -103,7 +103,7 @@ impl LastReady {
 /// Finds the Pods that have to wait. The `candidates` are [`replicated`] and [`unprotected`].
 pub(super) async fn find(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     node: &Node,
     entry: &NodeStatus,
     target: &Target<'_>,
@@ -119,8 +119,9 @@ pub(super) async fn find(
 
     let is_stalled = stall::is_still_stalled(entry, &reconcile.nodes, reconcile.now);
     let is_node_expected = target
-        .other_nodes()
-        .any(|node| takes_pods(node, reconcile.now) && !node.is_schedulable());
+        .usable_nodes
+        .iter()
+        .any(|node| !node.is_schedulable());
     let timeout = replacement_timeout(&reconcile.node_op.spec, target.options);
     let has_timed_out = target
         .since
@@ -128,8 +129,10 @@ pub(super) async fn find(
 
     let record = RecordedWorkloads::from_node(node).only(&candidates);
     let mut last = LastReady::default();
-    let owners = &mut lookups.owners;
-    for (workload, pods) in count_pods(reconcile, owners, target.node, &record).await? {
+    let surveyor = &mut lookups.surveyor;
+    let (counted, _) =
+        count_pods(reconcile, surveyor, target.node, &record, &Runs::default()).await?;
+    for (workload, pods) in counted {
         let Some(survivor) = pods.survivor.as_ref().filter(|survivor| survivor.is_here) else {
             continue;
         };
@@ -158,7 +161,7 @@ pub(super) async fn find(
         }
         let stays = if is_worth_waiting || awaits_rollout {
             // A workload that was scaled down to one replica starts no replacement.
-            let desired = owners.desired(reconcile.context, &workload).await?;
+            let desired = surveyor.desired(&workload).await?;
             desired.may_have_several_replicas()
         } else {
             // If Kubernetes has not replaced the other Pods, it will not replace this one either.
@@ -211,13 +214,13 @@ pub(super) fn unprotected(
     };
     let movable = workloads_where(&|pod, group| {
         group == Group::Movable
-            && pdb::covering(&constraints.pdbs, pod).is_empty()
+            && constraints.pdbs.covering(pod).is_empty()
             && constraints.mobility(pod, target) == Mobility::Movable
     });
     // A database may have a PDB only for its primary, which cannot hand over until the replica on
     // the same node has moved. If that replica waited too, the drain would deadlock.
     let protected = workloads_where(&|pod, group| {
-        !matches!(group, Group::Decided | Group::Kept) && pdb::is_protected(&constraints.pdbs, pod)
+        !matches!(group, Group::Decided | Group::Kept) && constraints.pdbs.is_protected(pod)
     });
     &movable - &protected
 }

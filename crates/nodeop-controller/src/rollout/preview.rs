@@ -9,30 +9,31 @@ use api_types::names::ANNOTATION_DO_NOT_DISRUPT;
 use api_types::next_boot::NextBoot;
 use api_types::nodeop::NodeReason;
 use api_types::rollout::{Preview, PreviewBlocker, PreviewGroup};
+use health_checks::Health;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::{ApiError, ErrorKind, Result};
+use workload_rules::health::SETTLE_TIME;
+use workload_rules::workload::{OWN_DEPLOYMENTS, ReadyCounts, Workload};
 
 use crate::annotations::claims::cordoned_by;
 use crate::context::listings::Freshness;
 use crate::drain::{self, DrainPlan, Lookups};
-use crate::health::{self, Health};
 use crate::node::control_plane::{is_serialized, other_down, unconfirmed_role};
 use crate::observe::admission;
 use crate::observe::capacity::other_nodes_not_ready;
 use crate::observe::reconcile_context::ReconcileContext;
-use crate::rollout::selection::{View, selected};
+use crate::rollout::selection::selected;
 use crate::rollout::status::signed;
+use crate::rollout::view::View;
 use crate::rollout::{first_nodes, gates, unexamined};
 use crate::state::observed::unsuitable;
 use crate::state::reason::{REPAIR_CONTROL_PLANE, REPAIR_NODE};
 use crate::state::text::{first_few, sentences};
-use crate::state::timeouts::SETTLE_TIME;
-use crate::workloads::owners::Owners;
 use crate::workloads::read::{ready_in_cluster, ready_on_node};
 use crate::workloads::shortfall;
-use crate::workloads::workload::{OWN_DEPLOYMENTS, ReadyCounts, Workload};
+use crate::workloads::survey::Surveyor;
 
 /// Maximum number of workloads that are checked for whether they keep a Ready Pod.
 const MAX_WORKLOADS: usize = 2000;
@@ -113,14 +114,15 @@ async fn preview(reconcile: &ReconcileContext<'_>, view: &View<'_>) -> Result<Pr
             list.push(PreviewBlocker::on_node(name, reason, message));
         }
     }
-    let mut lookups = Lookups::new(Freshness::Live);
+    let mut lookups = Lookups::new(reconcile, Freshness::Live);
     let pods = pod_findings(reconcile, &mut lookups, &selected).await?;
     let hint = (reconcile.owner.uid.clone(), pods.count);
     reconcile.context.hints.previewed_pods.learn(vec![hint]);
     blockers.extend(pods.blockers);
     warnings.extend(cordoned_by_administrator(reconcile, &selected));
     let (interrupted, evicted) = (pods.interrupted.on_one_node, pods.evicted.on_one_node);
-    warnings.extend(without_ready_pod(reconcile, &mut lookups.owners, interrupted, evicted).await?);
+    let surveyor = &mut lookups.surveyor;
+    warnings.extend(without_ready_pod(reconcile, surveyor, interrupted, evicted).await?);
     warnings.extend(pods.warnings);
     let blocker_count = signed(blockers.len());
     let warning_count = signed(warnings.len());
@@ -203,7 +205,7 @@ async fn operation_blockers(
         Health::Passed => {}
         Health::Pending => found.push(blocker(
             Reason::HealthCheck.as_str(),
-            health::PENDING.to_owned(),
+            health_checks::PENDING.to_owned(),
         )),
         Health::Failed(problem) => found.push(blocker(Reason::HealthCheck.as_str(), problem)),
     }
@@ -361,7 +363,7 @@ impl<'a> Workloads<'a> {
 
 async fn pod_findings<'a>(
     reconcile: &ReconcileContext<'_>,
-    lookups: &mut Lookups,
+    lookups: &mut Lookups<'_>,
     selected: &[(&'a String, &Node)],
 ) -> Result<PodFindings<'a>> {
     let context = reconcile.context;
@@ -379,11 +381,7 @@ async fn pod_findings<'a>(
                         .extend(result.as_ref().err().and_then(missing_permission));
                 }
                 let on_node = |reason, message| PreviewBlocker::on_node(name, reason, message);
-                let kept = plan
-                    .kept_pods()
-                    .clone()
-                    .without_own_controllers()
-                    .messages();
+                let kept = plan.kept_pods().without_own_controllers().messages();
                 found.warnings.extend(
                     kept.into_iter()
                         .map(|kept| on_node(NodeReason::PodsKept, kept)),
@@ -442,7 +440,7 @@ fn missing_permission(error: &ApiError) -> Option<PreviewBlocker> {
 /// Pods are on one node and cannot leave it, or they have a single replica that has to move.
 async fn without_ready_pod<'a>(
     reconcile: &ReconcileContext<'_>,
-    owners: &mut Owners,
+    surveyor: &mut Surveyor<'_>,
     mut interrupted: BTreeMap<Workload, OnNode<'a>>,
     mut evicted: BTreeMap<Workload, OnNode<'a>>,
 ) -> Result<Vec<PreviewBlocker>> {
@@ -456,14 +454,14 @@ async fn without_ready_pod<'a>(
         });
     }
     let candidates = interrupted.keys().chain(evicted.keys()).cloned().collect();
-    let totals = ready_in_cluster(reconcile.context, owners, &candidates).await?;
+    let totals = ready_in_cluster(surveyor, &candidates).await?;
     for found in [&mut interrupted, &mut evicted] {
         found.retain(|workload, (_, ready)| totals.get(workload) <= Some(&*ready));
     }
     // If the Pod template names the node, the replacement of an evicted Pod returns to it. Only the
     // workload's own object shows that.
     for (workload, &(node, ready)) in evicted.iter().take(MAX_OWNERS_READ) {
-        let desired = owners.desired(reconcile.context, workload).await?;
+        let desired = surveyor.desired(workload).await?;
         if desired.is_bound_to(node) {
             interrupted.insert(workload.clone(), (node, ready));
         }

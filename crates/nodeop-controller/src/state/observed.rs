@@ -10,11 +10,10 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{
     ContainerState, ContainerStateTerminated, ContainerStatus, Node, Pod,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
-    ManagedFieldsEntry, ObjectMeta, OwnerReference,
-};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use k8s_openapi::jiff::SignedDuration;
 use kube::Resource;
+use workload_rules::unready::IMAGE_REASONS;
 
 use crate::state::explanation::Explanation;
 use crate::state::image::Pull;
@@ -23,17 +22,6 @@ use crate::state::image::Pull;
 /// on is replaced at the same age.
 pub(crate) const MIN_AGE: SignedDuration = SignedDuration::from_secs(15);
 
-/// Reasons of containers whose image cannot be pulled. Source: `pkg/kubelet/images/types.go` in
-/// Kubernetes.
-const IMAGE_REASONS: [&str; 7] = [
-    "ErrImagePull",
-    "ImagePullBackOff",
-    "InvalidImageName",
-    "ErrImageNeverPull",
-    "ImageInspectError",
-    "RegistryUnavailable",
-    "SignatureValidationFailed",
-];
 /// Reasons of terminated containers whose command did not exit by itself: the node rebooted while
 /// it ran, or the runtime failed to start it. Sources: the CRI plugin of containerd, and
 /// `pkg/kubelet/kubelet_pods.go` in Kubernetes.
@@ -49,45 +37,6 @@ const MAX_OUTPUT_BYTES: usize = 512;
 /// Returns the name of an object. It is empty only if no API server sent the object.
 pub(crate) fn name(object: &impl Resource) -> &str {
     object.meta().name.as_deref().unwrap_or_default()
-}
-
-/// Returns the owner that controls the object.
-pub(crate) fn controller(metadata: &ObjectMeta) -> Option<&OwnerReference> {
-    let owners = metadata.owner_references.as_ref()?;
-    owners.iter().find(|owner| owner.controller == Some(true))
-}
-
-/// The identity of an owner. Anyone can forge an owner reference, so trust it only if it equals the
-/// identity of a real object.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct OwnerId {
-    namespace: Option<String>,
-    kind: String,
-    name: String,
-    uid: String,
-}
-
-impl OwnerId {
-    /// Returns the identity of this object.
-    pub(crate) fn from_object<K: Resource<DynamicType = ()>>(owner: &K) -> Self {
-        Self {
-            namespace: owner.meta().namespace.clone(),
-            kind: K::kind(&()).into_owned(),
-            name: name(owner).to_owned(),
-            uid: owner.meta().uid.clone().unwrap_or_default(),
-        }
-    }
-
-    /// Returns the controller that this object claims to have.
-    pub(crate) fn named_by(object: &ObjectMeta) -> Option<Self> {
-        let reference = controller(object)?;
-        Some(Self {
-            namespace: object.namespace.clone(),
-            kind: reference.kind.clone(),
-            name: reference.name.clone(),
-            uid: reference.uid.clone(),
-        })
-    }
 }
 
 /// Drops the field managers of a Node that have not cordoned it. This saves memory, because the

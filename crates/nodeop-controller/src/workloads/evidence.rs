@@ -3,33 +3,31 @@
 //! A node that fails for its workloads records up to three of them. Each node of the rollback waits
 //! for these too, wherever their Pods run, and then records where they work and where they do not.
 //! The upgrade-controller decides from that whether the completed nodes follow. The rules are in
-//! `verdict`.
-
-mod verdict;
+//! `workload_rules::verdict`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::PodExt as _;
 use api_types::nodeop::{ImageEvidence, MAX_ROLLBACKS_ON_SUSPICION, NodeOp, NodeStatus};
 use api_types::nodeopupgrade::NodeOpUpgradeStatus;
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt as _;
 use operator_runtime::api::Result;
+use workload_rules::counts::Evidence;
+use workload_rules::health::{SETTLE_TIME, SurveyedPod};
+use workload_rules::record::{RecordedWorkloads, raise};
+use workload_rules::unready::UnreadyPod;
+use workload_rules::verdict::{Host, Tally};
+use workload_rules::workload::{ReadyCounts, Workload};
 
-use self::verdict::{Host, PodHealth, Tally};
-use super::counts::Evidence;
-use super::owners::{Desired, Owners};
 use super::read::is_ignored;
-use super::record::{RecordedWorkloads, raise};
-use super::unready::UnreadyPod;
-use super::visit;
-use super::workload::{ReadyCounts, Workload};
+use super::survey::{Scope, Surveyor};
 use crate::observe::owning_upgrade;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
-use crate::state::timeouts::{SETTLE_TIME, min_ready, workload_timeout};
+use crate::state::timeouts::min_ready;
 
 /// Maximum number of workloads that a failed node records, and that a rollback judges.
 const MAX_WORKLOADS: usize = 3;
@@ -172,30 +170,19 @@ pub(super) async fn judge(
         return Ok(Judgment::Done);
     };
     let (spec, now) = (&reconcile.node_op.spec, reconcile.now);
-    let timeout = workload_timeout(spec);
+    let mut surveyor = Surveyor::for_pass(reconcile);
     let record = RecordedWorkloads::from_node(node);
     let mut evidence = ImageEvidence::default();
     let mut is_settled = true;
     for (workload, &count) in &upgrade.workloads {
         let mut tally = Tally::new(upgrade.failed_on(workload));
-        let add = |_: Workload, pod: &Pod| {
-            // A standby, or a Pod with a broken template, is not Ready on any image.
-            let is_excused = record.was_unready(pod) && !pod.is_available();
-            if !is_excused
-                && let Some(health) = PodHealth::new(pod, reconcile.host_of(pod), timeout, now)
-            {
-                let host = pod.node_name().unwrap_or_default();
-                tally.add(host, upgrade.host(reconcile, name(node), host), health);
-            }
+        let add = |_: Workload, pod: &SurveyedPod<'_>| {
+            let host = upgrade.host(reconcile, name(node), pod.node_name().unwrap_or_default());
+            tally.add(pod, host, &record);
         };
-        let mut owners = Owners::default();
         let only = BTreeSet::from([workload.clone()]);
-        visit::workloads(reconcile.context, &mut owners, &only, add).await?;
-        let needed = match owners.desired(reconcile.context, workload).await? {
-            Desired::Nothing => 0,
-            Desired::Pods(wanted) => count.min(wanted.replicas),
-            Desired::Unknown => count,
-        };
+        surveyor.visit(Scope::Workloads(&only), add).await?;
+        let needed = surveyor.desired(workload).await?.expected(count);
         is_settled &= tally.is_settled();
         let (verdict, hosts) = tally.verdict(needed);
         evidence.verdict = evidence.verdict.max(verdict);

@@ -1,5 +1,6 @@
-use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
+use api_types::names::{ANNOTATION_REPLACED, LABEL_NODEOPUPGRADE, VALUE_TRUE};
 use api_types::nodeop::NodeStep;
+use kube::ResourceExt as _;
 use operator_runtime::report::Report;
 use serde_json::json;
 
