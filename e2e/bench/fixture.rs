@@ -1,5 +1,7 @@
 //! A cluster with simulated nodes, which the rows of one size use one after the other.
 
+pub(crate) mod workloads;
+
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -28,8 +30,8 @@ use tokio::time::timeout;
 
 use crate::arguments::{Shape, Size};
 use crate::kubelet::{Kubelet, State};
+use crate::objects;
 use crate::waits::Waits;
-use crate::{objects, workloads};
 
 /// The namespace of the plugin's account. In the operator's namespace, the check of the RBAC rules
 /// would take the account for a controller.

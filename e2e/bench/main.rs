@@ -17,7 +17,6 @@ mod rows;
 mod table;
 mod usage;
 mod waits;
-mod workloads;
 
 use std::process::ExitCode;
 

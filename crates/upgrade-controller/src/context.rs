@@ -7,7 +7,7 @@ use operator_runtime::api::{Requests, Result};
 use operator_runtime::reconcile::Next;
 
 use crate::metrics::Metrics;
-use crate::node_config::ConfigSeries;
+use crate::metrics::node_configs::ConfigSeries;
 use crate::objects::BuildSettings;
 use crate::pacing::{Pacing, hash_edits};
 use crate::summaries::{Summaries, WatchedUpgrade};

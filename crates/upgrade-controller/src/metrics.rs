@@ -1,5 +1,5 @@
-//! The metrics of this controller: counters that start at 0, and in [`upgrades`] the series that
-//! describe each upgrade.
+//! The metrics of this controller: counters that start at 0, and in [`upgrades`] and
+//! [`node_configs`] the series that describe each object.
 
 use operator_runtime::metrics::{ReconcileMetrics, registered};
 use prometheus_client::encoding::EncodeLabelSet;
@@ -10,6 +10,7 @@ use strum::IntoEnumIterator as _;
 
 use crate::node_result::NodeResult;
 
+pub(crate) mod node_configs;
 pub(crate) mod upgrades;
 
 /// Labels of [`Metrics::nodes_finished`].

@@ -5,12 +5,10 @@
 //! `decide` says when the NodeOp is patched, and when it is replaced.
 
 mod decide;
-mod metrics;
 pub mod node_op;
 
 use api_types::nodeconfig::{NodeConfig, NodeConfigStatus};
 use api_types::nodeop::Phase;
-use kube::core::PartialObjectMeta;
 use kube::{Resource as _, ResourceExt as _};
 use operator_runtime::api::Result;
 use operator_runtime::reconcile::Next;
@@ -19,14 +17,11 @@ use operator_runtime::text::as_stored;
 
 use crate::context::Context;
 use crate::converge::{Owner, StatusUpdate, converge};
+use crate::metrics::node_configs::WatchedConfig;
 use crate::observe::{read_node_op, reject};
 use crate::plan::Plan;
 use crate::status::progress_change;
 use decide::{Observed, decide};
-pub(crate) use metrics::{ConfigSeries, INFO};
-
-/// A NodeConfig as the watch delivers it.
-pub(crate) type WatchedConfig = PartialObjectMeta<NodeConfig>;
 
 /// The reasons of the Events for the start and the results of a rollout.
 const EVENTS: [&str; 3] = ["ConfigStarted", "ConfigCompleted", "ConfigFailed"];

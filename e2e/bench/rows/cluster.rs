@@ -9,10 +9,10 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::{Measured, OPERATOR, on_nodes};
+use crate::fixture::workloads::namespace;
 use crate::fixture::{CONTROL_PLANE_NODES, Status};
 use crate::measure::{Bench, Controller, Per};
 use crate::objects::{image, worker_name};
-use crate::workloads::namespace;
 
 /// Fills the cluster, and starts the controllers of operations.
 pub(super) async fn prepare(bench: &Bench<'_>) -> anyhow::Result<()> {

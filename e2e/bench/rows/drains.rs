@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use super::cluster::prepare;
 use super::rollouts::{limit_commands, until_commands};
 use super::{Measured, on_nodes, sample};
+use crate::fixture::workloads::{self, Placed, namespace};
 use crate::fixture::{Fixture, Status};
 use crate::measure::{Bench, Per};
 use crate::objects::LABEL_HOSTNAME;
-use crate::workloads::{self, Placed, namespace};
 
 const MAX_DRAINS: usize = 20;
 const STUCK_WORKLOADS: usize = 10;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use strum::VariantArray as _;
 
 use crate::scenario::{MAIN, seeded_by};
-use crate::setting::Setting;
+use crate::setting::{Setting, cloud_config};
 use crate::state::pod::Exit;
 use crate::store::{Kind, Object, text};
 use crate::time::Seconds;
@@ -16,11 +16,6 @@ use crate::world::World;
 
 /// Time from a failure until the administrator corrects a bad cloud config.
 const CORRECTION_DELAY: Seconds = 5;
-
-/// Returns a cloud config that has the defect of this setting, if that is one.
-pub(crate) fn cloud_config(setting: Setting, version: u64) -> String {
-    format!("# {setting:?} {version}")
-}
 
 pub(crate) fn defect(cloud_config: &str) -> Option<Setting> {
     let name = cloud_config.split(' ').nth(1)?;

@@ -11,8 +11,7 @@ use serde_json::{Value, json};
 use strum::VariantArray;
 
 use crate::disturbance::{Disturbance, Moment};
-use crate::node_config::cloud_config;
-use crate::setting::Setting;
+use crate::setting::{Setting, cloud_config};
 use crate::state::machine::Role;
 use crate::store::Kind;
 use crate::time::Seconds;

@@ -183,3 +183,8 @@ impl Setting {
             .any(|(profile, _)| profile.startup() == Startup::Slow)
     }
 }
+
+/// Returns a cloud config that has the defect of this setting, if that is one.
+pub(crate) fn cloud_config(setting: Setting, version: u64) -> String {
+    format!("# {setting:?} {version}")
+}

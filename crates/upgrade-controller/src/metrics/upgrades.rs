@@ -50,7 +50,7 @@ const ROLLBACK: ObjectGauge = ObjectGauge {
 /// All gauges about objects, the most important one first.
 pub(crate) const GAUGES: &[&ObjectGauge] = &[
     &INFO,
-    &crate::node_config::INFO,
+    &super::node_configs::INFO,
     &NODES,
     &START,
     &COMPLETION,

@@ -9,7 +9,8 @@ use serde_json::json;
 
 use super::*;
 use crate::metrics::Metrics;
-use crate::node_config::{self, ConfigSeries, WatchedConfig};
+use crate::metrics::node_configs::{ConfigSeries, WatchedConfig};
+use crate::node_config;
 use crate::objects::BuildSettings;
 use crate::pacing::Pacing;
 use crate::summaries::Summaries;

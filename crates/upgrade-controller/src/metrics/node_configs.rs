@@ -9,12 +9,14 @@ use api_types::nodeconfig::NodeConfig;
 use api_types::nodeop::Phase;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt as _;
+use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::Store;
 use operator_runtime::conditions;
 use operator_runtime::metrics::{Labels, ObjectGauge, ObjectSeries};
 use parking_lot::Mutex;
 
-use super::WatchedConfig;
+/// A NodeConfig as the watch delivers it.
+pub(crate) type WatchedConfig = PartialObjectMeta<NodeConfig>;
 
 pub(crate) const INFO: ObjectGauge = ObjectGauge {
     name: "nodeconfig_info",
@@ -35,7 +37,7 @@ impl ConfigSeries {
         Self { configs, by_uid }
     }
 
-    pub(super) fn record(&self, config: &NodeConfig) {
+    pub(crate) fn record(&self, config: &NodeConfig) {
         let status = config.status.clone().unwrap_or_default();
         let state = RolloutState::from_conditions(&status.conditions);
         let ready = conditions::find(&status.conditions, types::READY);
@@ -44,7 +46,7 @@ impl ConfigSeries {
         self.insert(&config.metadata, phase, state, reason);
     }
 
-    pub(super) fn record_unreadable(&self, config: &ObjectMeta) {
+    pub(crate) fn record_unreadable(&self, config: &ObjectMeta) {
         let reason = Reason::InvalidSpec.as_str();
         self.insert(config, Phase::Pending, RolloutState::Blocked, reason);
     }
