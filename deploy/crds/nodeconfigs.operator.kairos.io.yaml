@@ -67,7 +67,8 @@ spec:
          x-kubernetes-validations:
           - 
            message: cloudConfig exceeds 64 KiB; put it into a Secret, and name that in cloudConfigRef
-           rule: bytes(self).size() <= 65536
+           optionalOldSelf: true
+           rule: (bytes(self).size() <= 65536) || oldSelf.hasValue() && oldSelf.value() == self
         cloudConfigRef:
          description: "A Secret in the NodeConfig's namespace with the cloud config. The default key is \"cloud-config.yaml\". An edit inside the Secret starts nothing: name another Secret, or retry."
          properties:
@@ -85,7 +86,8 @@ spec:
          x-kubernetes-validations:
           - 
            message: "cloudConfigRef must name a Secret in the same namespace, and optionally one of its keys, for example {name: tuning, key: config.yaml}"
-           rule: self.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$') && (!has(self.key) || self.key.matches('^[-._a-zA-Z0-9]+$'))
+           optionalOldSelf: true
+           rule: (self.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$') && (!has(self.key) || self.key.matches('^[-._a-zA-Z0-9]+$'))) || oldSelf.hasValue() && oldSelf.value() == self
         concurrency:
          default: 1
          description: "An integer or a string. Maximum number of nodes to change at once: an integer, or a percentage of the matching nodes such as \"25%\" (rounded down, but at least one). 0 means all nodes at once. The first worker, control-plane nodes and nodes that join after the rollout always go one at a time. Defaults to 1."
@@ -94,7 +96,8 @@ spec:
           - 
            message: concurrency must be a whole number of nodes from 0 (0 means all at once), or a percentage of the matching nodes from "1%" to "100%"
            messageExpression: "type(self) == string && self.matches('^[0-9]{1,9}$') ? 'write ' + self + ' without quotes for a number of nodes, or \"' + self + '%\" for a percentage' : 'concurrency must be a whole number of nodes from 0 (0 means all at once), or a percentage of the matching nodes from \"1%\" to \"100%\"'"
-           rule: "type(self) == int ? self >= 0 : self.matches('^([1-9][0-9]?|100)%$')"
+           optionalOldSelf: true
+           rule: "(type(self) == int ? self >= 0 : self.matches('^([1-9][0-9]?|100)%$')) || oldSelf.hasValue() && oldSelf.value() == self"
         drainOptions:
          default:
           enabled: true
@@ -209,7 +212,8 @@ spec:
          x-kubernetes-validations:
           - 
            message: write a whole number of nodes from 0 without quotes, or a percentage from "1%" to "100%"
-           rule: "type(self) == int ? self >= 0 : self in ['1%', '2%', '3%', '4%', '5%', '6%', '7%', '8%', '9%', '10%', '11%', '12%', '13%', '14%', '15%', '16%', '17%', '18%', '19%', '20%', '21%', '22%', '23%', '24%', '25%', '26%', '27%', '28%', '29%', '30%', '31%', '32%', '33%', '34%', '35%', '36%', '37%', '38%', '39%', '40%', '41%', '42%', '43%', '44%', '45%', '46%', '47%', '48%', '49%', '50%', '51%', '52%', '53%', '54%', '55%', '56%', '57%', '58%', '59%', '60%', '61%', '62%', '63%', '64%', '65%', '66%', '67%', '68%', '69%', '70%', '71%', '72%', '73%', '74%', '75%', '76%', '77%', '78%', '79%', '80%', '81%', '82%', '83%', '84%', '85%', '86%', '87%', '88%', '89%', '90%', '91%', '92%', '93%', '94%', '95%', '96%', '97%', '98%', '99%', '100%']"
+           optionalOldSelf: true
+           rule: "(type(self) == int ? self >= 0 : self in ['1%', '2%', '3%', '4%', '5%', '6%', '7%', '8%', '9%', '10%', '11%', '12%', '13%', '14%', '15%', '16%', '17%', '18%', '19%', '20%', '21%', '22%', '23%', '24%', '25%', '26%', '27%', '28%', '29%', '30%', '31%', '32%', '33%', '34%', '35%', '36%', '37%', '38%', '39%', '40%', '41%', '42%', '43%', '44%', '45%', '46%', '47%', '48%', '49%', '50%', '51%', '52%', '53%', '54%', '55%', '56%', '57%', '58%', '59%', '60%', '61%', '62%', '63%', '64%', '65%', '66%', '67%', '68%', '69%', '70%', '71%', '72%', '73%', '74%', '75%', '76%', '77%', '78%', '79%', '80%', '81%', '82%', '83%', '84%', '85%', '86%', '87%', '88%', '89%', '90%', '91%', '92%', '93%', '94%', '95%', '96%', '97%', '98%', '99%', '100%']) || oldSelf.hasValue() && oldSelf.value() == self"
         minReadySeconds:
          description: Seconds for which a rebooted node and its workloads must be continuously Ready before the next node starts.
          format: int32
@@ -242,12 +246,13 @@ spec:
              - key
              - operator
             type: object
-            x-kubernetes-validations:
-             - 
-              message: the operators In and NotIn need values to compare with, and Exists and DoesNotExist take none; add or remove values
-              rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && self.values.size() > 0)
            maxItems: 64
            type: array
+           x-kubernetes-validations:
+            - 
+             message: the operators In and NotIn need values to compare with, and Exists and DoesNotExist take none; add or remove values
+             optionalOldSelf: true
+             rule: (self.all(expression, (expression.operator in ['In', 'NotIn']) == (has(expression.values) && expression.values.size() > 0))) || oldSelf.hasValue() && oldSelf.value() == self
           matchLabels:
            additionalProperties:
             maxLength: 63
@@ -260,7 +265,7 @@ spec:
           - 
            message: nodeSelector has neither matchLabels nor matchExpressions; write one of them, or remove nodeSelector to select all nodes
            optionalOldSelf: true
-           rule: has(self.matchLabels) && self.matchLabels.size() > 0 || has(self.matchExpressions) && self.matchExpressions.size() > 0 || oldSelf.hasValue() && oldSelf.value() == self
+           rule: (has(self.matchLabels) && self.matchLabels.size() > 0 || has(self.matchExpressions) && self.matchExpressions.size() > 0) || oldSelf.hasValue() && oldSelf.value() == self
         paused:
          default: false
          description: While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting their reboot stay cordoned. Defaults to false.
@@ -277,10 +282,12 @@ spec:
        x-kubernetes-validations:
         - 
          message: "set either cloudConfig or cloudConfigRef; to remove the file from the nodes, write cloudConfig: \"\""
-         rule: has(self.cloudConfig) != has(self.cloudConfigRef)
+         optionalOldSelf: true
+         rule: (has(self.cloudConfig) != has(self.cloudConfigRef)) || oldSelf.hasValue() && oldSelf.value() == self
         - 
          message: "stopOnFailure and maxFailures exclude each other; remove stopOnFailure, which means the same as maxFailures: 0"
-         rule: "!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))"
+         optionalOldSelf: true
+         rule: (!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))) || oldSelf.hasValue() && oldSelf.value() == self
       status:
        default:
         observedGeneration: -1
@@ -401,7 +408,8 @@ spec:
      x-kubernetes-validations:
       - 
        message: the name is part of a file name and of a label; shorten it to 63 characters
-       rule: self.metadata.name.size() <= 63
+       optionalOldSelf: true
+       rule: oldSelf.hasValue() || self.metadata.name.size() <= 63
    served: true
    storage: true
    subresources:

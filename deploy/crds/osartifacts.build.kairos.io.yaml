@@ -487,6 +487,38 @@ spec:
           cloudImage:
            description: "Build a raw disk image: NAME.raw."
            type: boolean
+          disk:
+           description: The firmware and the partitions of the disk images.
+           properties:
+            bios:
+             description: Boot with a BIOS instead of UEFI. Only for cloudImage and qcow2 on amd64, and not together with bootActive.
+             type: boolean
+            bootActive:
+             description: Start the installed system at the first boot. If false, the first boot starts the recovery system, which installs the system and reboots.
+             type: boolean
+            noRecovery:
+             description: "Omit the recovery system, for machines that are replaced instead of upgraded or reset. Requires bootActive and stateSlots: 1."
+             type: boolean
+            stateSlots:
+             description: "Number of systems for which the state partition has room. With 1, the machine cannot be upgraded. Requires bootActive. If not set: 3."
+             format: int32
+             maximum: 3.0
+             minimum: 1.0
+             type: integer
+           type: object
+           x-kubernetes-validations:
+            - 
+             message: stateSlots needs bootActive; set bootActive to true, or remove stateSlots
+             optionalOldSelf: true
+             rule: (!has(self.stateSlots) || self.?bootActive.orValue(false)) || oldSelf.hasValue() && oldSelf.value() == self
+            - 
+             message: a disk without a recovery system has room for only one system; set bootActive to true and stateSlots to 1, or remove noRecovery
+             optionalOldSelf: true
+             rule: (!self.?noRecovery.orValue(false) || self.?stateSlots.orValue(3) == 1) || oldSelf.hasValue() && oldSelf.value() == self
+            - 
+             message: bootActive works only with UEFI; remove bios or bootActive
+             optionalOldSelf: true
+             rule: (!self.?bios.orValue(false) || !self.?bootActive.orValue(false)) || oldSelf.hasValue() && oldSelf.value() == self
           diskSize:
            description: "Size of the disk images: a whole number of MiB, or a number with a unit such as \"10G\" or \"10Gi\". If not set: status.minDiskSize, the smallest size that the first boot needs."
            maxLength: 32
@@ -494,7 +526,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: diskSize is not a size; write a number with M, G, T, Mi, Gi or Ti, for example "16Gi"
-             rule: self.matches('^((0[.][0-9]+|[1-9][0-9]*([.][0-9]+)?)( ?[MGTmgt][Ii]?[Bb]?)?)?$')
+             optionalOldSelf: true
+             rule: (self.matches('^((0[.][0-9]+|[1-9][0-9]*([.][0-9]+)?)( ?[MGTmgt][Ii]?[Bb]?)?)?$')) || oldSelf.hasValue() && oldSelf.value() == self
           gceImage:
            description: "Build a disk image for Google Cloud: NAME.gce.tar.gz."
            type: boolean
@@ -554,6 +587,15 @@ spec:
            maxLength: 63
            type: string
          type: object
+         x-kubernetes-validations:
+          - 
+           message: disk.bootActive needs a disk image; set cloudImage, qcow2, azureImage or gceImage
+           optionalOldSelf: true
+           rule: (!self.?disk.?bootActive.orValue(false) || (self.?cloudImage.orValue(false) || self.?qcow2.orValue(false)) || (self.?azureImage.orValue(false) || self.?gceImage.orValue(false))) || oldSelf.hasValue() && oldSelf.value() == self
+          - 
+           message: disk.bios works only for cloudImage and qcow2; set one of them, and build azureImage and gceImage in another OSArtifact
+           optionalOldSelf: true
+           rule: (!self.?disk.?bios.orValue(false) || (self.?cloudImage.orValue(false) || self.?qcow2.orValue(false)) && !(self.?azureImage.orValue(false) || self.?gceImage.orValue(false))) || oldSelf.hasValue() && oldSelf.value() == self
         azureImage:
          description: "Build a disk image for Azure: NAME.vhd. Flat form of artifacts.azureImage."
          type: boolean
@@ -604,7 +646,8 @@ spec:
          x-kubernetes-validations:
           - 
            message: diskSize is not a size; write a number with M, G, T, Mi, Gi or Ti, for example "16Gi"
-           rule: self.matches('^((0[.][0-9]+|[1-9][0-9]*([.][0-9]+)?)( ?[MGTmgt][Ii]?[Bb]?)?)?$')
+           optionalOldSelf: true
+           rule: (self.matches('^((0[.][0-9]+|[1-9][0-9]*([.][0-9]+)?)( ?[MGTmgt][Ii]?[Bb]?)?)?$')) || oldSelf.hasValue() && oldSelf.value() == self
         dockerfileTemplateValues:
          additionalProperties:
           type: string
@@ -4547,7 +4590,7 @@ spec:
              description: "Values for the template: {{ .Name }} becomes the value of Name. They take precedence over templateValuesFrom."
              type: object
             templateValuesFrom:
-             description: "A Secret whose entries are values for the template. The key is ignored: every entry is a value."
+             description: A Secret whose entries are values for the template. With a key, only that entry is a value, and it must exist.
              properties:
               key:
                description: The key in the Secret.
@@ -5294,7 +5337,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: names in nameOverride may have only lower-case letters, digits and -, for example "edge-iso"
-             rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
+             optionalOldSelf: true
+             rule: (self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')) || oldSelf.hasValue() && oldSelf.value() == self
           cloudImage:
            description: Name of the raw disk image.
            maxLength: 200
@@ -5302,7 +5346,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: names in nameOverride may have only lower-case letters, digits and -, for example "edge-iso"
-             rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
+             optionalOldSelf: true
+             rule: (self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')) || oldSelf.hasValue() && oldSelf.value() == self
           gceImage:
            description: Name of the disk image for Google Cloud.
            maxLength: 200
@@ -5310,7 +5355,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: names in nameOverride may have only lower-case letters, digits and -, for example "edge-iso"
-             rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
+             optionalOldSelf: true
+             rule: (self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')) || oldSelf.hasValue() && oldSelf.value() == self
           iso:
            description: Name of the ISO.
            maxLength: 200
@@ -5318,7 +5364,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: names in nameOverride may have only lower-case letters, digits and -, for example "edge-iso"
-             rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
+             optionalOldSelf: true
+             rule: (self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')) || oldSelf.hasValue() && oldSelf.value() == self
           netboot:
            description: Name of the files for network boot.
            maxLength: 200
@@ -5326,15 +5373,17 @@ spec:
            x-kubernetes-validations:
             - 
              message: names in nameOverride may have only lower-case letters, digits and -, for example "edge-iso"
-             rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
+             optionalOldSelf: true
+             rule: (self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')) || oldSelf.hasValue() && oldSelf.value() == self
           uki:
-           description: Name of the signed images, to which -uki is added.
+           description: "Name of the signed images. If not set: the name of the OSArtifact, followed by -uki."
            maxLength: 200
            type: string
            x-kubernetes-validations:
             - 
              message: names in nameOverride may have only lower-case letters, digits and -, for example "edge-iso"
-             rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
+             optionalOldSelf: true
+             rule: (self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')) || oldSelf.hasValue() && oldSelf.value() == self
          type: object
         netboot:
          description: "Build the files for network boot: NAME-kernel, NAME-initrd and NAME.squashfs. Flat form of artifacts.netboot."
@@ -6575,24 +6624,30 @@ spec:
          x-kubernetes-validations:
           - 
            message: the build itself uses the volume names artifacts, rootfs, config and cloudconfig; rename the volume
-           rule: self.all(volume, !(volume.name in ['artifacts', 'rootfs', 'config', 'cloudconfig']))
+           optionalOldSelf: true
+           rule: (self.all(volume, !(volume.name in ['artifacts', 'rootfs', 'config', 'cloudconfig']))) || oldSelf.hasValue() && oldSelf.value() == self
           - 
            message: two volumes have the same name; rename one
-           rule: self.all(volume, self.exists_one(other, other.name == volume.name))
+           optionalOldSelf: true
+           rule: (self.all(volume, self.exists_one(other, other.name == volume.name))) || oldSelf.hasValue() && oldSelf.value() == self
        type: object
        x-kubernetes-validations:
         - 
          message: spec has no image to build from. Set image.ref or imageName to a Kairos image, image.buildOptions.baseImage to another image, or image.ociSpec.ref to a Secret with a Dockerfile.
-         rule: has(self.imageName) || has(self.baseImageName) || has(self.baseImageDockerfile) || has(self.image) && (has(self.image.ref) || has(self.image.buildOptions) || has(self.image.ociSpec))
+         optionalOldSelf: true
+         rule: (has(self.imageName) || has(self.baseImageName) || has(self.baseImageDockerfile) || has(self.image) && (has(self.image.ref) || has(self.image.buildOptions) || has(self.image.ociSpec))) || oldSelf.hasValue() && oldSelf.value() == self
         - 
          message: older fields cannot be combined with image and artifacts; write imageName as image.ref, baseImageName as image.buildOptions.baseImage, baseImageDockerfile as image.ociSpec.ref, and the others below artifacts
-         rule: "!(has(self.image) || has(self.artifacts)) || !(has(self.imageName) && self.imageName != '' || has(self.baseImageName) && self.baseImageName != '' || has(self.baseImageDockerfile) || has(self.dockerfileTemplateValuesFrom) || has(self.cloudConfigRef) || has(self.dockerfileTemplateValues) && self.dockerfileTemplateValues.size() > 0 || has(self.volumeBindings) && (has(self.volumeBindings.buildContext) || has(self.volumeBindings.overlayISO) || has(self.volumeBindings.overlayRootfs)) || has(self.iso) && self.iso || has(self.cloudImage) && self.cloudImage || has(self.azureImage) && self.azureImage || has(self.gceImage) && self.gceImage || has(self.netboot) && self.netboot || has(self.diskSize) && self.diskSize != '' || has(self.netbootURL) && self.netbootURL != '' || has(self.arch) || has(self.grubConfig) && self.grubConfig != '' || has(self.osRelease) && self.osRelease != '' || has(self.kairosRelease) && self.kairosRelease != '' || has(self.bundles) && self.bundles.size() > 0)"
+         optionalOldSelf: true
+         rule: (!(has(self.image) || has(self.artifacts)) || !(has(self.imageName) && self.imageName != '' || has(self.baseImageName) && self.baseImageName != '' || has(self.baseImageDockerfile) || has(self.dockerfileTemplateValuesFrom) || has(self.cloudConfigRef) || has(self.dockerfileTemplateValues) && self.dockerfileTemplateValues.size() > 0 || has(self.volumeBindings) && (has(self.volumeBindings.buildContext) || has(self.volumeBindings.overlayISO) || has(self.volumeBindings.overlayRootfs)) || has(self.iso) && self.iso || has(self.cloudImage) && self.cloudImage || has(self.azureImage) && self.azureImage || has(self.gceImage) && self.gceImage || has(self.netboot) && self.netboot || has(self.diskSize) && self.diskSize != '' || has(self.netbootURL) && self.netbootURL != '' || has(self.arch) || has(self.grubConfig) && self.grubConfig != '' || has(self.osRelease) && self.osRelease != '' || has(self.kairosRelease) && self.kairosRelease != '' || has(self.bundles) && self.bundles.size() > 0)) || oldSelf.hasValue() && oldSelf.value() == self
         - 
          message: "image.ref has no output format. Set one, for example artifacts.iso: true."
-         rule: "!(has(self.image) && has(self.image.ref) && self.image.ref != '') || has(self.artifacts) && (has(self.artifacts.arch) || has(self.artifacts.iso) && self.artifacts.iso || has(self.artifacts.cloudImage) && self.artifacts.cloudImage || has(self.artifacts.qcow2) && self.artifacts.qcow2 || has(self.artifacts.azureImage) && self.artifacts.azureImage || has(self.artifacts.gceImage) && self.artifacts.gceImage || has(self.artifacts.netboot) && self.artifacts.netboot || has(self.artifacts.uki) && (has(self.artifacts.uki.iso) && self.artifacts.uki.iso || has(self.artifacts.uki.container) && self.artifacts.uki.container || has(self.artifacts.uki.efi) && self.artifacts.uki.efi))"
+         optionalOldSelf: true
+         rule: (!(has(self.image) && has(self.image.ref) && self.image.ref != '') || has(self.artifacts) && (has(self.artifacts.arch) || has(self.artifacts.iso) && self.artifacts.iso || has(self.artifacts.cloudImage) && self.artifacts.cloudImage || has(self.artifacts.qcow2) && self.artifacts.qcow2 || has(self.artifacts.azureImage) && self.artifacts.azureImage || has(self.artifacts.gceImage) && self.artifacts.gceImage || has(self.artifacts.netboot) && self.artifacts.netboot || has(self.artifacts.uki) && (has(self.artifacts.uki.iso) && self.artifacts.uki.iso || has(self.artifacts.uki.container) && self.artifacts.uki.container || has(self.artifacts.uki.efi) && self.artifacts.uki.efi))) || oldSelf.hasValue() && oldSelf.value() == self
         - 
          message: volumeBindings names a volume that is not in spec.volumes; add the volume there, or correct the name
-         rule: "!has(self.volumeBindings) || [self.volumeBindings.?buildContext, self.volumeBindings.?overlayISO, self.volumeBindings.?overlayRootfs].all(binding, !binding.hasValue() || (has(self.volumes) && self.volumes.exists(volume, volume.name == binding.value())))"
+         optionalOldSelf: true
+         rule: (!has(self.volumeBindings) || [self.volumeBindings.?buildContext, self.volumeBindings.?overlayISO, self.volumeBindings.?overlayRootfs].all(binding, !binding.hasValue() || (has(self.volumes) && self.volumes.exists(volume, volume.name == binding.value())))) || oldSelf.hasValue() && oldSelf.value() == self
       status:
        default:
         observedGeneration: -1

@@ -32,7 +32,8 @@ rules:
   verbs: [get]
 - apiGroups: [batch]
   resources: [jobs]
-  # patch: terminates a Job that cannot make progress. delete: the Jobs of a deleted NodeOp.
+  # patch: terminates a Job that cannot make progress, and shortens its TTL. delete: the Jobs of a
+  # deleted NodeOp.
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [batch]
   # The CronJobs in spec.beforeFirstNode and spec.afterLastNode.

@@ -17,6 +17,7 @@ pub fn all() -> Vec<CustomResourceDefinition> {
     let mut all = described();
     for crd in &mut all {
         each_schema(crd, replace_entry_schema);
+        each_schema(crd, exempt_stored_values);
         each_schema(crd, |schema| visit(schema, &mut state_values));
         each_schema(crd, |schema| visit(schema, &mut state_default));
         each_schema(crd, |schema| visit(schema, &mut show_summary));
@@ -41,6 +42,28 @@ pub fn described() -> Vec<CustomResourceDefinition> {
     ]
     .map(finish)
     .into()
+}
+
+/// Makes the rules of all fields accept a value that a write leaves unchanged.
+///
+/// The Go operator or an earlier version may have stored an object that a rule rejects. That object
+/// needs a status that says so, and its finalizers have to be removable. The API server makes this
+/// exception itself, but for a write of the status only since Kubernetes 1.33.
+///
+/// Two places cannot be exempt. The root changes with every write, so its rules compare with
+/// `oldSelf` themselves. The items of a list have no previous value, so a rule that a stored item
+/// may break belongs to the list.
+fn exempt_stored_values(parent: &mut JSONSchemaProps) {
+    for field in parent.properties.iter_mut().flat_map(BTreeMap::values_mut) {
+        for rule in field.x_kubernetes_validations.iter_mut().flatten() {
+            rule.rule = format!(
+                "({}) || oldSelf.hasValue() && oldSelf.value() == self",
+                rule.rule
+            );
+            rule.optional_old_self = Some(true);
+        }
+        exempt_stored_values(field);
+    }
 }
 
 /// Replaces the schema of the node entries with a description. Otherwise, the API server would

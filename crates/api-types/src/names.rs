@@ -22,7 +22,8 @@ pub const LABEL_NODEOPUPGRADE: &str = "nodeopupgrade.kairos.io/name";
 /// truncated and ends in a hash; an annotation with the same key has the full name.
 pub const LABEL_ARTIFACT: &str = "build.kairos.io/artifact";
 
-/// Prefix of annotations on an OSArtifact, set by users: experimental settings for raw disks.
+/// Prefix of annotations on an OSArtifact, set by users: the settings of `artifacts.disk` under
+/// AuroraBoot's names.
 pub const ANNOTATION_DISK_PREFIX: &str = "build.kairos.io/disk.";
 
 /// Label on nodes that run Kairos, set to [`VALUE_TRUE`] by the node-labeller. If an administrator

@@ -83,9 +83,11 @@ pub const MAX_NAME_LENGTH: usize = 63;
         description = "The current state in a sentence",
         priority = 1
     ),
-    validation = Rule::new(format!("self.metadata.name.size() <= {MAX_NAME_LENGTH}")).message(
-        "the name is part of a file name and of a label; shorten it to 63 characters"
-    )
+    validation = Rule {
+        optional_old_self: Some(true),
+        ..Rule::new(format!("oldSelf.hasValue() || self.metadata.name.size() <= {MAX_NAME_LENGTH}"))
+            .message("the name is part of a file name and of a label; shorten it to 63 characters")
+    }
 )]
 #[x_kube(validation = Rule::new("has(self.cloudConfig) != has(self.cloudConfigRef)").message(
     "set either cloudConfig or cloudConfigRef; to remove the file from the nodes, write \

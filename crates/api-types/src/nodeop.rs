@@ -1,6 +1,6 @@
 //! NodeOp: runs one command on each selected node, with optional checks, cordon, drain and reboot.
 
-use k8s_openapi::api::core::v1::{LocalObjectReference, Node};
+use k8s_openapi::api::core::v1::{LocalObjectReference, Node, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Expression, Selector};
 use kube::{CustomResource, KubeSchema};
@@ -159,9 +159,8 @@ pub struct NodeOpSpec {
     /// also finds it in the environment variable HOST_DIR.
     #[serde(default = "default_host_mount_path")]
     #[schemars(length(max = 4096))]
-    #[x_kube(validation = Rule::new("self.matches('^/[^:]*[^/:]$')").message(
-        "hostMountPath must be an absolute path below / without ':' and without '/' at its end, \
-         for example /host"
+    #[x_kube(validation = Rule::new("self.matches('^/[^:]*[^/:]/?$')").message(
+        "hostMountPath must be an absolute path below / without ':', for example /host"
     ))]
     pub host_mount_path: String,
 
@@ -239,11 +238,23 @@ pub struct NodeOpSpec {
     #[schemars(range(min = 1))]
     pub active_deadline_seconds: Option<i32>,
 
-    /// Seconds for which a finished Job and its logs are retained. The result remains in the
-    /// status.
+    /// Seconds for which a finished Job and its logs are retained, unless
+    /// jobTTLSecondsAfterFinished is set. The result remains in the status.
     #[serde(default = "default_ttl_seconds_after_finished")]
     #[schemars(range(min = 600))]
     pub ttl_seconds_after_finished: i32,
+
+    /// The Go operator's name for ttlSecondsAfterFinished, which it overrides. With 0, a node's Job
+    /// is deleted as soon as the status has the result of that node.
+    #[serde(rename = "jobTTLSecondsAfterFinished")]
+    #[schemars(range(min = 0))]
+    pub job_ttl_seconds_after_finished: Option<i32>,
+
+    /// Accepted for manifests of the Go operator. All Pods of an operation tolerate every taint
+    /// without a time limit, whatever this field says.
+    #[serde(default)]
+    #[schemars(schema_with = "crate::schema::embedded::<Vec<Toleration>>")]
+    pub tolerations: Option<Vec<Toleration>>,
 
     /// While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting
     /// their reboot stay cordoned. Other nodes in progress run to completion, unless they are still
@@ -355,6 +366,12 @@ impl NodeOpSpec {
             .unwrap_or_else(|| self.disrupts() && self.rollout.max_failures.is_none())
     }
 
+    /// Returns the seconds for which a finished Job is retained, under either name of that setting.
+    pub fn job_ttl_seconds(&self) -> i32 {
+        self.job_ttl_seconds_after_finished
+            .unwrap_or(self.ttl_seconds_after_finished)
+    }
+
     /// Returns `true` if Pods are evicted.
     pub fn drains(&self) -> bool {
         self.drain_options
@@ -390,6 +407,8 @@ impl Default for NodeOpSpec {
             node_ready_timeout_seconds: default_node_ready_timeout_seconds(),
             active_deadline_seconds: None,
             ttl_seconds_after_finished: default_ttl_seconds_after_finished(),
+            job_ttl_seconds_after_finished: None,
+            tolerations: None,
             paused: false,
             allow_control_plane_parallel: false,
             advanced: Advanced::default(),

@@ -1,5 +1,10 @@
 //! NodeOpUpgrade: upgrades the selected nodes to the Kairos version of an image.
 
+#![expect(
+    clippy::duplicated_attributes,
+    reason = "several columns have the same type"
+)]
+
 use k8s_openapi::api::core::v1::LocalObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::{CustomResource, KubeSchema, Resource};
@@ -106,12 +111,12 @@ pub use status::{
         json_path = ".status.message",
         description = "The current state in a sentence",
         priority = 1
-    ),
-    validation = Rule::new("self.spec.upgradeActive || self.spec.upgradeRecovery").message(
-        "nothing would be upgraded; set upgradeActive or upgradeRecovery to true, or leave both \
-         out to upgrade the active system"
     )
 )]
+#[x_kube(validation = Rule::new("self.upgradeActive || self.upgradeRecovery").message(
+    "nothing would be upgraded; set upgradeActive or upgradeRecovery to true, or leave both out to \
+     upgrade the active system"
+))]
 #[x_kube(validation = Rule::new(FAILURE_RULE).message(FAILURE_MESSAGE))]
 #[x_kube(validation = Rule::new(
     "!has(self.rollbackOnFailure) || !self.rollbackOnFailure || \
@@ -252,6 +257,12 @@ pub struct NodeOpUpgradeSpec {
     #[schemars(range(min = 60))]
     pub active_deadline_seconds: i32,
 
+    /// Seconds for which the finished Job of a node and its logs are retained. With 0, the Job is
+    /// deleted as soon as the status has the result of that node. If not set, it is 86400.
+    #[serde(rename = "jobTTLSecondsAfterFinished")]
+    #[schemars(range(min = 0))]
+    pub job_ttl_seconds_after_finished: Option<i32>,
+
     /// Requests and limits of the containers.
     #[serde(flatten)]
     pub pod_resources: PodResources,
@@ -262,8 +273,12 @@ pub struct NodeOpUpgradeSpec {
 }
 
 impl NodeOpUpgradeSpec {
-    /// Returns which system the upgrade's first NodeOp writes. The Go operator allowed a spec that
-    /// selects no system, which means the active system.
+    /// Returns `true` if neither system is selected, which only the Go operator's CRD has allowed.
+    pub fn upgrades_nothing(&self) -> bool {
+        !self.upgrade_active && !self.upgrade_recovery
+    }
+
+    /// Returns which system the upgrade's first NodeOp writes.
     pub fn first_stage(&self) -> UpgradeStage {
         match (self.upgrade_active, self.upgrade_recovery) {
             (_, false) => UpgradeStage::Active,

@@ -19,7 +19,7 @@ mod schema;
 mod source;
 mod status;
 
-pub use artifacts::{ArtifactsSpec, FORMATS, UKI_FORMATS, UkiSpec};
+pub use artifacts::{ArtifactsSpec, DiskOptions, FORMATS, UKI_FORMATS, UkiSpec};
 pub use image::{BuildImage, BuildOptions, BuildSecret, ImageSpec, OciSpec};
 pub use pod::{NameOverride, StepResources};
 pub use reason::BuildReason;

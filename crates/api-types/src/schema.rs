@@ -84,15 +84,14 @@ pub(crate) fn label_selector(generator: &mut SchemaGenerator) -> Schema {
     labels["additionalProperties"]["maxLength"] = json!(63);
     let expressions = &mut properties["matchExpressions"];
     expressions["maxItems"] = json!(64);
-    let expression = &mut expressions["items"];
-    let fields = &mut expression["properties"];
+    let fields = &mut expressions["items"]["properties"];
     fields["key"]["maxLength"] = json!(317);
     fields["operator"]["enum"] = json!(["In", "NotIn", "Exists", "DoesNotExist"]);
     fields["values"]["maxItems"] = json!(1024);
     fields["values"]["items"]["maxLength"] = json!(63);
-    expression["x-kubernetes-validations"] = json!([{
-        "rule": "(self.operator in ['In', 'NotIn']) == (has(self.values) && self.values.size() > \
-            0)",
+    expressions["x-kubernetes-validations"] = json!([{
+        "rule": "self.all(expression, (expression.operator in ['In', 'NotIn']) == \
+            (has(expression.values) && expression.values.size() > 0))",
         "message": "the operators In and NotIn need values to compare with, and Exists and \
             DoesNotExist take none; add or remove values",
     }]);
@@ -104,12 +103,8 @@ pub(crate) fn label_selector(generator: &mut SchemaGenerator) -> Schema {
 pub(crate) fn node_selector(generator: &mut SchemaGenerator) -> Schema {
     let mut schema = label_selector(generator);
     let rules = json!([{
-        // Accept an unchanged empty selector. Otherwise, before Kubernetes 1.33, the API server
-        // would reject status updates of a stored object that has one.
-        "optionalOldSelf": true,
         "rule": "has(self.matchLabels) && self.matchLabels.size() > 0 || \
-                 has(self.matchExpressions) && self.matchExpressions.size() > 0 || \
-                 oldSelf.hasValue() && oldSelf.value() == self",
+                 has(self.matchExpressions) && self.matchExpressions.size() > 0",
         "message": "nodeSelector has neither matchLabels nor matchExpressions; write one of them, \
             or remove nodeSelector to select all nodes",
     }]);

@@ -30,7 +30,7 @@ use serde_json::Value;
 
 use crate::args::Settings;
 use crate::syntax::{is_word, mebibytes};
-use formats::{Format, PlannedFile, output_steps};
+use formats::{Format, PlannedFile, UKI, output_steps};
 use step_name::StepName;
 
 /// The volume with the keys that the controller is configured with.
@@ -187,15 +187,32 @@ impl Plan {
         output_steps(&self.formats).contains(&StepName::BuildCloudImage)
     }
 
+    /// Returns `true` if the disk images are for a BIOS instead of UEFI.
+    pub(crate) fn boots_with_bios(&self) -> bool {
+        self.files.disk.is_some_and(|disk| disk.bios)
+    }
+
     /// Returns `true` if images are signed.
     pub(crate) fn is_signed(&self) -> bool {
         output_steps(&self.formats).contains(&StepName::BuildUki)
     }
 
     /// Returns `true` if the build needs a node of the image's architecture: it runs binaries of
-    /// the image, or signs images, which AuroraBoot does only for the architecture of its node.
+    /// the image, or it signs images or installs GRUB for a BIOS, which AuroraBoot does only for
+    /// the architecture of its node.
     pub(crate) fn needs_architecture(&self) -> bool {
-        self.builds_image() || self.is_signed()
+        self.builds_image() || self.is_signed() || self.boots_with_bios()
+    }
+
+    /// Returns the name of a format's files without their suffixes.
+    pub(crate) fn base_name(&self, format: Format) -> String {
+        let kind = format.row().kind;
+        match self.names.get(kind) {
+            Some(name) => name.clone(),
+            // The signed ISO and archive must not replace the unsigned ones.
+            None if kind == UKI => format!("{}-uki", self.artifact),
+            None => self.artifact.clone(),
+        }
     }
 
     /// Returns the files that the build produces, in the order of the status.
@@ -203,7 +220,7 @@ impl Plan {
         let mut files = Vec::new();
         for format in &self.formats {
             let row = format.row();
-            let name = self.names.get(row.kind).unwrap_or(&self.artifact);
+            let name = self.base_name(*format);
             files.extend(row.files.iter().map(|output| PlannedFile {
                 name: format!("{name}{}", output.suffix),
                 kind: row.kind,
@@ -285,6 +302,11 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
     let options = image.build_options.take();
     let conversion = conversion(options, &mut files, settings, &steps)?;
 
+    if files.disk.is_some_and(|disk| disk.bios)
+        && *files.arch.get_or_insert(Architecture::Amd64) != Architecture::Amd64
+    {
+        return invalid("Only amd64 machines have a BIOS. Remove artifacts.disk.bios.");
+    }
     let has_disk = steps.contains(&StepName::BuildCloudImage);
     let is_signed = steps.contains(&StepName::BuildUki);
     // The build must not wait for a Secret that it does not use.
@@ -348,7 +370,7 @@ pub(crate) fn plan(artifact: &OSArtifact, settings: &Settings) -> Result<Plan, I
         archive,
         scratch_directory: format!("kairos-scratch-{}", artifact.uid().unwrap_or_default()),
         pull_secrets,
-        disk_settings: disk_settings(artifact, files.disk_size.as_deref())?,
+        disk_settings: disk_settings(artifact, &files)?,
         image,
         files,
         rebuild: rebuild.or(last_rebuild).cloned(),
@@ -706,11 +728,11 @@ fn validate_strings(files: &mut ArtifactsSpec) -> Result<(), InvalidSpec> {
     Ok(())
 }
 
-/// Returns the size of raw disks, and the experimental settings from annotations. AuroraBoot
-/// checks how they fit together.
-fn disk_settings(artifact: &OSArtifact, size: Option<&str>) -> Result<Vec<String>, InvalidSpec> {
+/// Returns AuroraBoot's settings for raw disks, from the spec and from annotations. A field takes
+/// precedence over its annotation. AuroraBoot checks how the annotations fit together.
+fn disk_settings(artifact: &OSArtifact, files: &ArtifactsSpec) -> Result<Vec<String>, InvalidSpec> {
     let mut settings = Vec::new();
-    if let Some(size) = size {
+    if let Some(size) = &files.disk_size {
         let Some(mebibytes) = mebibytes(size) else {
             return invalid(format!(
                 "diskSize {size:?} is not a size from 1Mi to 64Ti. Write a number with M, G, T, \
@@ -719,6 +741,7 @@ fn disk_settings(artifact: &OSArtifact, size: Option<&str>) -> Result<Vec<String
         };
         settings.push(format!("size={mebibytes}"));
     }
+    let mut options = BTreeMap::new();
     for (key, value) in artifact.annotations() {
         let Some(name) = key.strip_prefix(ANNOTATION_DISK_PREFIX) else {
             continue;
@@ -726,7 +749,7 @@ fn disk_settings(artifact: &OSArtifact, size: Option<&str>) -> Result<Vec<String
         match (name, &**value) {
             ("boot_active" | "no_recovery", "true" | "false")
             | ("state_slots", "1" | "2" | "3") => {
-                settings.push(format!("{name}={value}"));
+                options.insert(name, value.clone());
             }
             _ => {
                 return invalid(format!(
@@ -737,6 +760,24 @@ fn disk_settings(artifact: &OSArtifact, size: Option<&str>) -> Result<Vec<String
             }
         }
     }
+    let disk = files.disk.unwrap_or_default();
+    for (name, is_set) in [
+        ("bios", disk.bios),
+        ("boot_active", disk.boot_active),
+        ("no_recovery", disk.no_recovery),
+    ] {
+        if is_set {
+            options.insert(name, true.to_string());
+        }
+    }
+    if let Some(slots) = disk.state_slots {
+        options.insert("state_slots", slots.to_string());
+    }
+    settings.extend(
+        options
+            .iter()
+            .map(|(name, value)| format!("{name}={value}")),
+    );
     Ok(settings)
 }
 

@@ -1,4 +1,5 @@
-//! Deletes the Pods that an operation no longer needs, and manages its finalizer.
+//! Deletes the Pods that an operation no longer needs, lets its Jobs expire, and manages its
+//! finalizer.
 //!
 //! This module may depend on `annotations` and its dependencies.
 
@@ -10,6 +11,7 @@ use api_types::names::{
 };
 use api_types::nodeop::{NodeOp, NodePhase};
 use futures::future::join_all;
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams};
 use kube::core::NamespaceResourceScope;
@@ -23,7 +25,7 @@ use serde_json::{Value, json};
 use crate::annotations::claims::Owner;
 use crate::annotations::verified::{self, NewBoot};
 use crate::context::Context;
-use crate::objects::{ANNOTATION_BOOT_ID, label_value};
+use crate::objects::{ANNOTATION_BOOT_ID, MIN_INITIAL_TTL_SECONDS, job_name, label_value};
 use crate::state::observed::{Progress, annotation, label, progress};
 
 /// Grace period of a reboot Pod. Once the host has accepted the reboot request, the Pod may force
@@ -134,6 +136,42 @@ pub(crate) async fn delete_pod(context: &Context, pod: &Pod) -> Result<()> {
     requests
         .delete::<Pod>(&namespace, &pod.name_any(), uid.as_deref(), params)
         .await
+}
+
+/// Gives the Jobs of finished nodes the TTL that the spec asks for. `stored` must have the status
+/// as the API server has stored it. A Job without a TTL is the Go operator's, and is kept.
+pub(crate) async fn shorten_job_ttls(context: &Context, stored: &NodeOp) -> Result<()> {
+    let seconds = stored.spec.job_ttl_seconds();
+    if seconds >= MIN_INITIAL_TTL_SECONDS {
+        return Ok(());
+    }
+    let jobs: Vec<Arc<Job>> = stored
+        .status
+        .iter()
+        .flat_map(|status| &status.node_statuses)
+        .filter(|(_, entry)| entry.is_finished())
+        .filter_map(|(node, _)| context.job(stored, &job_name(stored, node)))
+        .filter(|job| {
+            let ttl = job
+                .spec
+                .as_ref()
+                .and_then(|spec| spec.ttl_seconds_after_finished);
+            ttl.is_some_and(|ttl| ttl > seconds)
+        })
+        .collect();
+    let namespace = stored.namespace().unwrap_or_default();
+    for job in jobs {
+        let name = job.name_any();
+        let action = format!("set the TTL of job {namespace}/{name}");
+        let patch = json!({
+            "metadata": {"uid": job.metadata.uid},
+            "spec": {"ttlSecondsAfterFinished": seconds},
+        });
+        let requests = &context.requests;
+        let request = requests.merge_patch::<Job>(Some(&namespace), &name, &action, &patch);
+        unless_changed(request.await)?;
+    }
+    Ok(())
 }
 
 /// Cleans up after a finished operation. It then has no finalizer, and can be deleted without a

@@ -223,6 +223,10 @@ fn pull_secrets(node_op: &NodeOp, settings: &BuildSettings) -> Option<Vec<LocalO
     Some(secrets).filter(|secrets| !secrets.is_empty())
 }
 
+/// The shortest TTL with which a Job is created. If a Job expired before the status has its result,
+/// the node would fail, so `cleanup::shorten_job_ttls` sets a shorter TTL only afterward.
+pub(crate) const MIN_INITIAL_TTL_SECONDS: i32 = 86_400;
+
 /// Returns the Job that runs the command on one node, one Pod at a time. Kubernetes deletes the Job
 /// after its TTL. `current` is the Node as it is now, which a dry run does not need. Unless the
 /// command is idempotent, the node agent first checks whether the node is still in that boot, and
@@ -307,7 +311,7 @@ pub fn job(
             parallelism: Some(1),
             backoff_limit: Some(spec.backoff_limit),
             active_deadline_seconds: spec.active_deadline_seconds.map(i64::from),
-            ttl_seconds_after_finished: Some(spec.ttl_seconds_after_finished),
+            ttl_seconds_after_finished: Some(spec.job_ttl_seconds().max(MIN_INITIAL_TTL_SECONDS)),
             // The next Pod waits until the last one has ended.
             pod_replacement_policy: Some("Failed".to_owned()),
             pod_failure_policy: (!rules.is_empty()).then_some(PodFailurePolicy { rules }),

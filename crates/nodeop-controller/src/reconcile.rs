@@ -235,6 +235,7 @@ async fn update_status(
         return Ok(CONFLICT);
     };
     nodes::delete_pods_of_completed_nodes(context, before, &written).await?;
+    cleanup::shorten_job_ttls(context, &written).await?;
     let Some(outcome) = outcome else {
         return Ok(AfterPass::Again(written));
     };

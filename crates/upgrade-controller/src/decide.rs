@@ -52,6 +52,12 @@ pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
     if let Some(end) = restore::earlier_end(upgrade, now) {
         return Plan::update(restore::status(upgrade, end, now), Then::DecideAgain);
     }
+    // Older versions of the Go operator have completed such upgrades, and that result stays.
+    let has_completed =
+        before.phase == Some(UpgradePhase::Completed) && !needs_new_node_op(upgrade);
+    if upgrade.spec.upgrades_nothing() && !has_completed {
+        return reject_empty_upgrade(upgrade, before, now);
+    }
     let node_op = observed.node_op.filter(|node_op| is_own(node_op, upgrade));
     let has_new_fallback = !needs_new_node_op(upgrade)
         && node_op.is_some_and(|node_op| status::follow_fallbacks(&mut before, node_op));
@@ -67,6 +73,20 @@ pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
         }
         plan => plan,
     }
+}
+
+/// Fails an upgrade that selects no system. The status records the request, so that the edit that
+/// selects a system starts the upgrade.
+fn reject_empty_upgrade(
+    upgrade: &NodeOpUpgrade,
+    mut status: NodeOpUpgradeStatus,
+    now: Timestamp,
+) -> Plan {
+    status.accepted = Some(accept(upgrade, now));
+    let message = "Nothing is upgraded, because spec.upgradeActive and spec.upgradeRecovery are \
+                   both false. Set one of them to true, or delete the upgrade.";
+    let status = status::failed(status, upgrade, Reason::InvalidSpec, message, now);
+    Plan::report(status)
 }
 
 /// Decides how the attempt to install the image continues. `node_op` is the upgrade's own NodeOp.

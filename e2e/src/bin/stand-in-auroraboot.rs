@@ -397,7 +397,10 @@ fn convert_disk(call: &Checked, raw: &Path, state: &Path) -> anyhow::Result<()> 
         )?;
         fs::remove_file(&inner)?;
     } else {
-        ensure!(is_set("disk.efi"), "no disk format is set");
+        ensure!(
+            is_set("disk.efi") != is_set("disk.bios"),
+            "a disk needs either disk.efi or disk.bios"
+        );
     }
     Ok(())
 }

@@ -83,7 +83,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: this is not an image reference; write REGISTRY/NAME:TAG or NAME:TAG, for example registry.example.com/tools:v2 or busybox:1.37
-             rule: self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')
+             optionalOldSelf: true
+             rule: (self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')) || oldSelf.hasValue() && oldSelf.value() == self
           mountAgent:
            default: false
            description: Make the node agent available at /tmp/kairos-node-agent/node-agent in the containers of the command, the preflight and the verification. It is a static binary that runs in any image. Defaults to false.
@@ -107,7 +108,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: cronJob must be the name of a CronJob in the same namespace, for example etcd-snapshot
-             rule: self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+             optionalOldSelf: true
+             rule: (self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')) || oldSelf.hasValue() && oldSelf.value() == self
          required:
           - cronJob
          type: object
@@ -131,7 +133,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: cronJob must be the name of a CronJob in the same namespace, for example etcd-snapshot
-             rule: self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+             optionalOldSelf: true
+             rule: (self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')) || oldSelf.hasValue() && oldSelf.value() == self
          required:
           - cronJob
          type: object
@@ -145,7 +148,8 @@ spec:
          x-kubernetes-validations:
           - 
            message: command must name at least a binary, for example ["sh", "-c", "uname -a"]
-           rule: self.size() > 0 && self[0].trim() != ''
+           optionalOldSelf: true
+           rule: (self.size() > 0 && self[0].trim() != '') || oldSelf.hasValue() && oldSelf.value() == self
         concurrency:
          description: "An integer or a string. Maximum number of nodes in progress at once: an integer, or a percentage of the matching nodes such as \"25%\" (rounded down, but at least one). 0 means all nodes at once. If not set, nodes are processed one at a time if they are cordoned, drained or rebooted, and all at once otherwise."
          x-kubernetes-int-or-string: true
@@ -153,7 +157,8 @@ spec:
           - 
            message: concurrency must be a whole number of nodes from 0 (0 means all at once), or a percentage of the matching nodes from "1%" to "100%"
            messageExpression: "type(self) == string && self.matches('^[0-9]{1,9}$') ? 'write ' + self + ' without quotes for a number of nodes, or \"' + self + '%\" for a percentage' : 'concurrency must be a whole number of nodes from 0 (0 means all at once), or a percentage of the matching nodes from \"1%\" to \"100%\"'"
-           rule: "type(self) == int ? self >= 0 : self.matches('^([1-9][0-9]?|100)%$')"
+           optionalOldSelf: true
+           rule: "(type(self) == int ? self >= 0 : self.matches('^([1-9][0-9]?|100)%$')) || oldSelf.hasValue() && oldSelf.value() == self"
         cordon:
          default: false
          description: Cordon the node before the command runs, and uncordon it once it has succeeded. Defaults to false.
@@ -347,8 +352,9 @@ spec:
          type: string
          x-kubernetes-validations:
           - 
-           message: hostMountPath must be an absolute path below / without ':' and without '/' at its end, for example /host
-           rule: self.matches('^/[^:]*[^/:]$')
+           message: hostMountPath must be an absolute path below / without ':', for example /host
+           optionalOldSelf: true
+           rule: (self.matches('^/[^:]*[^/:]/?$')) || oldSelf.hasValue() && oldSelf.value() == self
         idempotent:
          default: false
          description: The command may safely run more than once on a node. A retry then also runs after the node has rebooted, which otherwise fails the node. Defaults to false.
@@ -360,7 +366,8 @@ spec:
          x-kubernetes-validations:
           - 
            message: this is not an image reference; write REGISTRY/NAME:TAG or NAME:TAG, for example registry.example.com/tools:v2 or busybox:1.37
-           rule: self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')
+           optionalOldSelf: true
+           rule: (self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')) || oldSelf.hasValue() && oldSelf.value() == self
         imagePullSecrets:
          description: Secrets in the NodeOp's namespace for pulling the images.
          items:
@@ -384,6 +391,11 @@ spec:
           type: string
          maxItems: 10000
          type: array
+        jobTTLSecondsAfterFinished:
+         description: The Go operator's name for ttlSecondsAfterFinished, which it overrides. With 0, a node's Job is deleted as soon as the status has the result of that node.
+         format: int32
+         minimum: 0.0
+         type: integer
         maintenanceWindows:
          description: Periods during which nodes may start. Nodes start while at least one window is open. If all windows close before a node's command has started, the node is released and starts in a later window. Nodes whose command has started run to completion. Images are pulled before a window opens. If not set, nodes start at any time.
          items:
@@ -425,7 +437,8 @@ spec:
          x-kubernetes-validations:
           - 
            message: write a whole number of nodes from 0 without quotes, or a percentage from "1%" to "100%"
-           rule: "type(self) == int ? self >= 0 : self in ['1%', '2%', '3%', '4%', '5%', '6%', '7%', '8%', '9%', '10%', '11%', '12%', '13%', '14%', '15%', '16%', '17%', '18%', '19%', '20%', '21%', '22%', '23%', '24%', '25%', '26%', '27%', '28%', '29%', '30%', '31%', '32%', '33%', '34%', '35%', '36%', '37%', '38%', '39%', '40%', '41%', '42%', '43%', '44%', '45%', '46%', '47%', '48%', '49%', '50%', '51%', '52%', '53%', '54%', '55%', '56%', '57%', '58%', '59%', '60%', '61%', '62%', '63%', '64%', '65%', '66%', '67%', '68%', '69%', '70%', '71%', '72%', '73%', '74%', '75%', '76%', '77%', '78%', '79%', '80%', '81%', '82%', '83%', '84%', '85%', '86%', '87%', '88%', '89%', '90%', '91%', '92%', '93%', '94%', '95%', '96%', '97%', '98%', '99%', '100%']"
+           optionalOldSelf: true
+           rule: "(type(self) == int ? self >= 0 : self in ['1%', '2%', '3%', '4%', '5%', '6%', '7%', '8%', '9%', '10%', '11%', '12%', '13%', '14%', '15%', '16%', '17%', '18%', '19%', '20%', '21%', '22%', '23%', '24%', '25%', '26%', '27%', '28%', '29%', '30%', '31%', '32%', '33%', '34%', '35%', '36%', '37%', '38%', '39%', '40%', '41%', '42%', '43%', '44%', '45%', '46%', '47%', '48%', '49%', '50%', '51%', '52%', '53%', '54%', '55%', '56%', '57%', '58%', '59%', '60%', '61%', '62%', '63%', '64%', '65%', '66%', '67%', '68%', '69%', '70%', '71%', '72%', '73%', '74%', '75%', '76%', '77%', '78%', '79%', '80%', '81%', '82%', '83%', '84%', '85%', '86%', '87%', '88%', '89%', '90%', '91%', '92%', '93%', '94%', '95%', '96%', '97%', '98%', '99%', '100%']) || oldSelf.hasValue() && oldSelf.value() == self"
         minReadySeconds:
          description: Seconds for which a node must be continuously Ready, after everything else has succeeded, before it is complete and the next node starts. The node is schedulable during this time. After a reboot, the Pods of its workloads must stay Ready too, for at least ten seconds.
          format: int32
@@ -464,12 +477,13 @@ spec:
              - key
              - operator
             type: object
-            x-kubernetes-validations:
-             - 
-              message: the operators In and NotIn need values to compare with, and Exists and DoesNotExist take none; add or remove values
-              rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && self.values.size() > 0)
            maxItems: 64
            type: array
+           x-kubernetes-validations:
+            - 
+             message: the operators In and NotIn need values to compare with, and Exists and DoesNotExist take none; add or remove values
+             optionalOldSelf: true
+             rule: (self.all(expression, (expression.operator in ['In', 'NotIn']) == (has(expression.values) && expression.values.size() > 0))) || oldSelf.hasValue() && oldSelf.value() == self
           matchLabels:
            additionalProperties:
             maxLength: 63
@@ -482,7 +496,7 @@ spec:
           - 
            message: nodeSelector has neither matchLabels nor matchExpressions; write one of them, or remove nodeSelector to select all nodes
            optionalOldSelf: true
-           rule: has(self.matchLabels) && self.matchLabels.size() > 0 || has(self.matchExpressions) && self.matchExpressions.size() > 0 || oldSelf.hasValue() && oldSelf.value() == self
+           rule: (has(self.matchLabels) && self.matchLabels.size() > 0 || has(self.matchExpressions) && self.matchExpressions.size() > 0) || oldSelf.hasValue() && oldSelf.value() == self
         paused:
          default: false
          description: While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting their reboot stay cordoned. Other nodes in progress run to completion, unless they are still waiting for their cordon. Defaults to false.
@@ -506,7 +520,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: command must name at least a binary, for example ["sh", "-c", "uname -a"]
-             rule: self.size() > 0 && self[0].trim() != ''
+             optionalOldSelf: true
+             rule: (self.size() > 0 && self[0].trim() != '') || oldSelf.hasValue() && oldSelf.value() == self
           image:
            description: Image of the container that runs the check. If not set, the operation's image is used.
            maxLength: 1024
@@ -514,7 +529,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: this is not an image reference; write REGISTRY/NAME:TAG or NAME:TAG, for example registry.example.com/tools:v2 or busybox:1.37
-             rule: self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')
+             optionalOldSelf: true
+             rule: (self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')) || oldSelf.hasValue() && oldSelf.value() == self
           privileged:
            default: false
            description: Run the check in a privileged container, so that it can read the node's devices, for example a partition that is not mounted. Defaults to false.
@@ -613,9 +629,31 @@ spec:
         stopOnFailure:
          description: Do not start any more nodes once a node has failed. If neither this nor maxFailures is set, an operation that cordons, drains or reboots stops, and any other continues. Nodes in progress run to completion, unless they are still waiting for their cordon. Workers that were never Ready do not count as failures.
          type: boolean
+        tolerations:
+         description: Accepted for manifests of the Go operator. All Pods of an operation tolerate every taint without a time limit, whatever this field says.
+         items:
+          properties:
+           effect:
+            description: Effect indicates the taint effect to match.
+            type: string
+           key:
+            description: Key is the taint key that the toleration applies to.
+            type: string
+           operator:
+            description: Operator represents a key's relationship to the value.
+            type: string
+           tolerationSeconds:
+            description: TolerationSeconds represents the period of time the toleration (which must be of effect NoExecute, otherwise this field is ignored) tolerates the taint.
+            format: int64
+            type: integer
+           value:
+            description: Value is the taint value the toleration matches to.
+            type: string
+          type: object
+         type: array
         ttlSecondsAfterFinished:
          default: 86400
-         description: Seconds for which a finished Job and its logs are retained. The result remains in the status. Defaults to 86400.
+         description: Seconds for which a finished Job and its logs are retained, unless jobTTLSecondsAfterFinished is set. The result remains in the status. Defaults to 86400.
          format: int32
          minimum: 600.0
          type: integer
@@ -642,7 +680,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: command must name at least a binary, for example ["sh", "-c", "uname -a"]
-             rule: self.size() > 0 && self[0].trim() != ''
+             optionalOldSelf: true
+             rule: (self.size() > 0 && self[0].trim() != '') || oldSelf.hasValue() && oldSelf.value() == self
           image:
            description: Image of the container that runs the check. If not set, the operation's image is used.
            maxLength: 1024
@@ -650,7 +689,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: this is not an image reference; write REGISTRY/NAME:TAG or NAME:TAG, for example registry.example.com/tools:v2 or busybox:1.37
-             rule: self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')
+             optionalOldSelf: true
+             rule: (self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')) || oldSelf.hasValue() && oldSelf.value() == self
          required:
           - command
          type: object
@@ -785,13 +825,16 @@ spec:
        x-kubernetes-validations:
         - 
          message: "stopOnFailure and maxFailures exclude each other; remove stopOnFailure, which means the same as maxFailures: 0"
-         rule: "!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))"
+         optionalOldSelf: true
+         rule: (!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))) || oldSelf.hasValue() && oldSelf.value() == self
         - 
          message: volumeMounts names a volume that is not in volumes; add it there, or correct the name
-         rule: "!has(self.volumeMounts) || self.volumeMounts.all(mount, has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))"
+         optionalOldSelf: true
+         rule: (!has(self.volumeMounts) || self.volumeMounts.all(mount, has(self.volumes) && self.volumes.exists(volume, volume.name == mount.name))) || oldSelf.hasValue() && oldSelf.value() == self
         - 
          message: only a reboot tries a change; set rebootOnSuccess to true, or remove fallbackAfterSeconds
-         rule: "!has(self.fallbackAfterSeconds) || self.rebootOnSuccess"
+         optionalOldSelf: true
+         rule: (!has(self.fallbackAfterSeconds) || self.rebootOnSuccess) || oldSelf.hasValue() && oldSelf.value() == self
       status:
        default:
         observedGeneration: -1

@@ -96,7 +96,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: cronJob must be the name of a CronJob in the same namespace, for example etcd-snapshot
-             rule: self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+             optionalOldSelf: true
+             rule: (self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')) || oldSelf.hasValue() && oldSelf.value() == self
          required:
           - cronJob
          type: object
@@ -133,7 +134,8 @@ spec:
            x-kubernetes-validations:
             - 
              message: cronJob must be the name of a CronJob in the same namespace, for example etcd-snapshot
-             rule: self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')
+             optionalOldSelf: true
+             rule: (self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')) || oldSelf.hasValue() && oldSelf.value() == self
          required:
           - cronJob
          type: object
@@ -145,7 +147,8 @@ spec:
           - 
            message: concurrency must be a whole number of nodes from 0 (0 means all at once), or a percentage of the matching nodes from "1%" to "100%"
            messageExpression: "type(self) == string && self.matches('^[0-9]{1,9}$') ? 'write ' + self + ' without quotes for a number of nodes, or \"' + self + '%\" for a percentage' : 'concurrency must be a whole number of nodes from 0 (0 means all at once), or a percentage of the matching nodes from \"1%\" to \"100%\"'"
-           rule: "type(self) == int ? self >= 0 : self.matches('^([1-9][0-9]?|100)%$')"
+           optionalOldSelf: true
+           rule: "(type(self) == int ? self >= 0 : self.matches('^([1-9][0-9]?|100)%$')) || oldSelf.hasValue() && oldSelf.value() == self"
         debug:
          default: false
          description: Write detailed logs of the upgrade. Defaults to false.
@@ -194,7 +197,8 @@ spec:
          x-kubernetes-validations:
           - 
            message: excludePaths must be absolute paths below / without commas, //, . and .., which the upgrade would not find, for example /opt/vendor; write ? in place of a comma, for example /opt/a?b
-           rule: self.all(path, path.matches('^/[^/,][^,]*$') && !path.matches('//|/[.][.]?(/|$)|^/[*]+/?$'))
+           optionalOldSelf: true
+           rule: (self.all(path, path.matches('^/[^/,][^,]*$') && !path.matches('//|/[.][.]?(/|$)|^/[*]+/?$'))) || oldSelf.hasValue() && oldSelf.value() == self
         fallbackAfterSeconds:
          default: 1800
          description: Seconds after which a node automatically falls back to its previous image if it has not joined the cluster with the new one, or has joined but has not passed its verification. A node that cannot reach the API server waits twice as long. 0 disables this fallback. Defaults to 1800.
@@ -205,7 +209,8 @@ spec:
          x-kubernetes-validations:
           - 
            message: a node needs some minutes to join its cluster; set fallbackAfterSeconds to 300 or more, or to 0 to disable the automatic fallback
-           rule: self == 0 || self >= 300
+           optionalOldSelf: true
+           rule: (self == 0 || self >= 300) || oldSelf.hasValue() && oldSelf.value() == self
         force:
          default: false
          description: Also upgrade nodes that already run the image, or that run a newer version. A node that joins later is downgraded only if allow has Downgrade. Defaults to false.
@@ -249,10 +254,12 @@ spec:
          x-kubernetes-validations:
           - 
            message: image must name the Kairos image to upgrade to, for example quay.io/kairos/hadron:v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1
-           rule: self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')
+           optionalOldSelf: true
+           rule: (self.matches('^(([a-zA-Z0-9.-]+|[[][0-9a-fA-F:]+[]])(:[0-9]+)?/)?[a-z0-9]+([._-]+[a-z0-9]+|/[a-z0-9]+)*(:[a-zA-Z0-9_][a-zA-Z0-9_.-]*)?(@[a-zA-Z0-9._+-]+:[0-9a-fA-F]{32,})?$')) || oldSelf.hasValue() && oldSelf.value() == self
           - 
            message: images with -img at the end of their tag contain a disk; name the image without this end
-           rule: "!self.matches('-img(@.*)?$')"
+           optionalOldSelf: true
+           rule: (!self.matches('-img(@.*)?$')) || oldSelf.hasValue() && oldSelf.value() == self
         imagePullSecrets:
          description: Secrets in the NodeOpUpgrade's namespace for pulling the image.
          items:
@@ -269,6 +276,11 @@ spec:
         includeNewNodes:
          description: Also run on matching nodes that join later, even after the operation has finished, which then is Running again. A node is new if the operation has not seen the UID of its Node. No new node starts once the operation has stopped after a failure, or has lost a node that it was working on.
          type: boolean
+        jobTTLSecondsAfterFinished:
+         description: Seconds for which the finished Job of a node and its logs are retained. With 0, the Job is deleted as soon as the status has the result of that node. If not set, it is 86400.
+         format: int32
+         minimum: 0.0
+         type: integer
         maintenanceWindows:
          description: Periods during which nodes may start. Nodes start while at least one window is open. If all windows close before a node's command has started, the node is released and starts in a later window. Nodes whose command has started run to completion. Images are pulled before a window opens. If not set, nodes start at any time.
          items:
@@ -310,7 +322,8 @@ spec:
          x-kubernetes-validations:
           - 
            message: write a whole number of nodes from 0 without quotes, or a percentage from "1%" to "100%"
-           rule: "type(self) == int ? self >= 0 : self in ['1%', '2%', '3%', '4%', '5%', '6%', '7%', '8%', '9%', '10%', '11%', '12%', '13%', '14%', '15%', '16%', '17%', '18%', '19%', '20%', '21%', '22%', '23%', '24%', '25%', '26%', '27%', '28%', '29%', '30%', '31%', '32%', '33%', '34%', '35%', '36%', '37%', '38%', '39%', '40%', '41%', '42%', '43%', '44%', '45%', '46%', '47%', '48%', '49%', '50%', '51%', '52%', '53%', '54%', '55%', '56%', '57%', '58%', '59%', '60%', '61%', '62%', '63%', '64%', '65%', '66%', '67%', '68%', '69%', '70%', '71%', '72%', '73%', '74%', '75%', '76%', '77%', '78%', '79%', '80%', '81%', '82%', '83%', '84%', '85%', '86%', '87%', '88%', '89%', '90%', '91%', '92%', '93%', '94%', '95%', '96%', '97%', '98%', '99%', '100%']"
+           optionalOldSelf: true
+           rule: "(type(self) == int ? self >= 0 : self in ['1%', '2%', '3%', '4%', '5%', '6%', '7%', '8%', '9%', '10%', '11%', '12%', '13%', '14%', '15%', '16%', '17%', '18%', '19%', '20%', '21%', '22%', '23%', '24%', '25%', '26%', '27%', '28%', '29%', '30%', '31%', '32%', '33%', '34%', '35%', '36%', '37%', '38%', '39%', '40%', '41%', '42%', '43%', '44%', '45%', '46%', '47%', '48%', '49%', '50%', '51%', '52%', '53%', '54%', '55%', '56%', '57%', '58%', '59%', '60%', '61%', '62%', '63%', '64%', '65%', '66%', '67%', '68%', '69%', '70%', '71%', '72%', '73%', '74%', '75%', '76%', '77%', '78%', '79%', '80%', '81%', '82%', '83%', '84%', '85%', '86%', '87%', '88%', '89%', '90%', '91%', '92%', '93%', '94%', '95%', '96%', '97%', '98%', '99%', '100%']) || oldSelf.hasValue() && oldSelf.value() == self"
         minReadySeconds:
          description: Seconds for which a node must be continuously Ready, after everything else has succeeded, before it is complete and the next node starts. The node is schedulable during this time. After a reboot, the Pods of its workloads must stay Ready too, for at least ten seconds.
          format: int32
@@ -343,12 +356,13 @@ spec:
              - key
              - operator
             type: object
-            x-kubernetes-validations:
-             - 
-              message: the operators In and NotIn need values to compare with, and Exists and DoesNotExist take none; add or remove values
-              rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && self.values.size() > 0)
            maxItems: 64
            type: array
+           x-kubernetes-validations:
+            - 
+             message: the operators In and NotIn need values to compare with, and Exists and DoesNotExist take none; add or remove values
+             optionalOldSelf: true
+             rule: (self.all(expression, (expression.operator in ['In', 'NotIn']) == (has(expression.values) && expression.values.size() > 0))) || oldSelf.hasValue() && oldSelf.value() == self
           matchLabels:
            additionalProperties:
             maxLength: 63
@@ -361,7 +375,7 @@ spec:
           - 
            message: nodeSelector has neither matchLabels nor matchExpressions; write one of them, or remove nodeSelector to select all nodes
            optionalOldSelf: true
-           rule: has(self.matchLabels) && self.matchLabels.size() > 0 || has(self.matchExpressions) && self.matchExpressions.size() > 0 || oldSelf.hasValue() && oldSelf.value() == self
+           rule: (has(self.matchLabels) && self.matchLabels.size() > 0 || has(self.matchExpressions) && self.matchExpressions.size() > 0) || oldSelf.hasValue() && oldSelf.value() == self
         paused:
          default: false
          description: While true, no more nodes start and no more reboots are permitted. Nodes that are awaiting their reboot stay cordoned. Other nodes in progress run to completion, unless they are still waiting for their cordon. Defaults to false.
@@ -483,14 +497,21 @@ spec:
        type: object
        x-kubernetes-validations:
         - 
+         message: nothing would be upgraded; set upgradeActive or upgradeRecovery to true, or leave both out to upgrade the active system
+         optionalOldSelf: true
+         rule: (self.upgradeActive || self.upgradeRecovery) || oldSelf.hasValue() && oldSelf.value() == self
+        - 
          message: "stopOnFailure and maxFailures exclude each other; remove stopOnFailure, which means the same as maxFailures: 0"
-         rule: "!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))"
+         optionalOldSelf: true
+         rule: (!(has(self.stopOnFailure) && self.stopOnFailure && has(self.maxFailures))) || oldSelf.hasValue() && oldSelf.value() == self
         - 
          message: "rollbackOnFailure needs an upgrade that stops at its first failure; remove maxFailures and stopOnFailure: false, or set rollbackOnFailure to false"
-         rule: "!has(self.rollbackOnFailure) || !self.rollbackOnFailure || !has(self.maxFailures) && (!has(self.stopOnFailure) || self.stopOnFailure)"
+         optionalOldSelf: true
+         rule: (!has(self.rollbackOnFailure) || !self.rollbackOnFailure || !has(self.maxFailures) && (!has(self.stopOnFailure) || self.stopOnFailure)) || oldSelf.hasValue() && oldSelf.value() == self
         - 
          message: the reboot would time out before the node can fall back; set rebootTimeoutSeconds to at least 300 plus twice fallbackAfterSeconds (default 1800), lower fallbackAfterSeconds, or set it to 0
-         rule: "!has(self.rebootTimeoutSeconds) || !self.upgradeActive || self.fallbackAfterSeconds == 0 || self.rebootTimeoutSeconds >= 300 + 2 * self.fallbackAfterSeconds"
+         optionalOldSelf: true
+         rule: (!has(self.rebootTimeoutSeconds) || !self.upgradeActive || self.fallbackAfterSeconds == 0 || self.rebootTimeoutSeconds >= 300 + 2 * self.fallbackAfterSeconds) || oldSelf.hasValue() && oldSelf.value() == self
       status:
        default:
         observedGeneration: -1
@@ -970,10 +991,6 @@ spec:
       - spec
      title: NodeOpUpgrade
      type: object
-     x-kubernetes-validations:
-      - 
-       message: nothing would be upgraded; set upgradeActive or upgradeRecovery to true, or leave both out to upgrade the active system
-       rule: self.spec.upgradeActive || self.spec.upgradeRecovery
    served: true
    storage: true
    subresources:

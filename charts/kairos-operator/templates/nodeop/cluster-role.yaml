@@ -1,7 +1,8 @@
 {{- define "kairos-operator.rules.nodeop" -}}
 - apiGroups: [batch]
   resources: [jobs]
-  # patch: terminates a Job that cannot make progress. delete: the Jobs of a deleted NodeOp.
+  # patch: terminates a Job that cannot make progress, and shortens its TTL. delete: the Jobs of a
+  # deleted NodeOp.
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [batch]
   # The CronJobs in spec.beforeFirstNode and spec.afterLastNode.

@@ -108,6 +108,26 @@ fn each_crd_fits_client_side_apply() {
     }
 }
 
+/// A rule that ignores the stored object would reject our writes to an object that predates it.
+#[test]
+fn rules_compare_with_stored_object() {
+    for (kind, schema) in schemas() {
+        let mut check = |path: &str, schema: &Map<String, Value>| {
+            // These lists have had their rules from the start, and the Go operator lacks them.
+            if path.contains(".maintenanceWindows[]") || path.starts_with("NodeOp.spec.volumes[]") {
+                return;
+            }
+            let rules = schema.get("x-kubernetes-validations");
+            for rule in rules.and_then(Value::as_array).into_iter().flatten() {
+                let text = rule["rule"].as_str().unwrap();
+                assert!(text.contains("oldSelf"), "{path}: {text}");
+            }
+        };
+        check(&kind, schema.as_object().unwrap());
+        each_property(&kind, &schema, &mut check);
+    }
+}
+
 #[test]
 fn own_fields_have_descriptions() {
     for (kind, schema) in schemas() {

@@ -11,6 +11,7 @@ use super::source::{Architecture, SecretKeySelector};
 #[skip_serializing_none]
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[schemars(extend("x-kubernetes-validations" = schema::disk_format_rules()))]
 pub struct ArtifactsSpec {
     /// Build an ISO: NAME.iso.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -51,6 +52,9 @@ pub struct ArtifactsSpec {
     /// "10Gi". If not set: status.minDiskSize, the smallest size that the first boot needs.
     #[schemars(schema_with = "schema::disk_size")]
     pub disk_size: Option<String>,
+
+    /// The firmware and the partitions of the disk images.
+    pub disk: Option<DiskOptions>,
 
     /// CPU architecture of the images: amd64 or arm64. If not set: the architecture of the node
     /// that builds.
@@ -95,6 +99,33 @@ pub struct ArtifactsSpec {
     /// NAME-artifacts, which is created for them.
     #[schemars(length(max = 63))]
     pub volume: Option<String>,
+}
+
+/// The firmware and the partitions of disk images.
+#[skip_serializing_none]
+#[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(extend("x-kubernetes-validations" = schema::disk_option_rules()))]
+pub struct DiskOptions {
+    /// Boot with a BIOS instead of UEFI. Only for cloudImage and qcow2 on amd64, and not together
+    /// with bootActive.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub bios: bool,
+
+    /// Start the installed system at the first boot. If false, the first boot starts the recovery
+    /// system, which installs the system and reboots.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub boot_active: bool,
+
+    /// Number of systems for which the state partition has room. With 1, the machine cannot be
+    /// upgraded. Requires bootActive. If not set: 3.
+    #[schemars(range(min = 1, max = 3))]
+    pub state_slots: Option<i32>,
+
+    /// Omit the recovery system, for machines that are replaced instead of upgraded or reset.
+    /// Requires bootActive and stateSlots: 1.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub no_recovery: bool,
 }
 
 /// The fields of [`ArtifactsSpec`] that request a format.

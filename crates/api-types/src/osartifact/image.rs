@@ -121,8 +121,8 @@ pub struct OciSpec {
     /// history of the image shows them, so pass passwords in secrets instead.
     pub build_args: Option<BTreeMap<String, String>>,
 
-    /// A Secret whose entries are values for the template. The key is ignored: every entry is a
-    /// value.
+    /// A Secret whose entries are values for the template. With a key, only that entry is a value,
+    /// and it must exist.
     pub template_values_from: Option<SecretKeySelector>,
 
     /// Values for the template: {{ .Name }} becomes the value of Name. They take precedence over

@@ -74,7 +74,7 @@ pub struct NameOverride {
     #[schemars(schema_with = "schema::file_name")]
     pub netboot: Option<String>,
 
-    /// Name of the signed images, to which -uki is added.
+    /// Name of the signed images. If not set: the name of the OSArtifact, followed by -uki.
     #[schemars(schema_with = "schema::file_name")]
     pub uki: Option<String>,
 }

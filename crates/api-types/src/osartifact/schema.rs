@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Volume;
 use schemars::{Schema, SchemaGenerator};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::schema::{embedded, text};
 
@@ -46,6 +46,43 @@ pub(super) fn disk_size(_: &mut SchemaGenerator) -> Schema {
         "^((0[.][0-9]+|[1-9][0-9]*([.][0-9]+)?)( ?[MGTmgt][Ii]?[Bb]?)?)?$",
         message,
     )
+}
+
+/// Returns the rules for which formats the options in `artifacts.disk` need and exclude.
+pub(super) fn disk_format_rules() -> Value {
+    let local = "(self.?cloudImage.orValue(false) || self.?qcow2.orValue(false))";
+    let cloud = "(self.?azureImage.orValue(false) || self.?gceImage.orValue(false))";
+    json!([
+        {
+            "rule": format!("!self.?disk.?bootActive.orValue(false) || {local} || {cloud}"),
+            "message": "disk.bootActive needs a disk image; set cloudImage, qcow2, azureImage or \
+                gceImage",
+        },
+        {
+            "rule": format!("!self.?disk.?bios.orValue(false) || {local} && !{cloud}"),
+            "message": "disk.bios works only for cloudImage and qcow2; set one of them, and build \
+                azureImage and gceImage in another OSArtifact",
+        },
+    ])
+}
+
+/// Returns the rules that reject the options in `artifacts.disk` that AuroraBoot cannot combine.
+pub(super) fn disk_option_rules() -> Value {
+    json!([
+        {
+            "rule": "!has(self.stateSlots) || self.?bootActive.orValue(false)",
+            "message": "stateSlots needs bootActive; set bootActive to true, or remove stateSlots",
+        },
+        {
+            "rule": "!self.?noRecovery.orValue(false) || self.?stateSlots.orValue(3) == 1",
+            "message": "a disk without a recovery system has room for only one system; set \
+                bootActive to true and stateSlots to 1, or remove noRecovery",
+        },
+        {
+            "rule": "!self.?bios.orValue(false) || !self.?bootActive.orValue(false)",
+            "message": "bootActive works only with UEFI; remove bios or bootActive",
+        },
+    ])
 }
 
 /// Returns the schema of a file name without extension.

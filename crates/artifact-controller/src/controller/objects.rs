@@ -60,6 +60,10 @@ pub(crate) fn builder_name(artifact: &OSArtifact, plan: &Plan, retry: Option<&st
     for field in FIELDS_THAT_CHANGE_NO_FILE {
         spec.as_object_mut().map(|spec| spec.remove(field));
     }
+    // A disk setting counts below, so that it can move from an annotation to the spec.
+    if let Some(serde_json::Value::Object(files)) = spec.get_mut("artifacts") {
+        files.remove("disk");
+    }
     let disk_settings = plan.builds_disk().then(|| plan.disk_settings.join(" "));
     let hash = short_hash(&[
         &artifact.uid().unwrap_or_default(),

@@ -10,6 +10,9 @@ use strum::{EnumIter, IntoEnumIterator as _};
 use super::paths;
 use super::step_name::StepName;
 
+/// The kind of the signed files.
+pub(crate) const UKI: &str = "uki";
+
 /// An output format, in the order in which the status lists the files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, EnumIter, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -117,9 +120,9 @@ const CLOUD_IMAGE: &[OutputFile] = &[disk(".raw", Encoding::Plain)];
 const QCOW2: &[OutputFile] = &[disk(".qcow2", Encoding::Qcow2)];
 const AZURE_IMAGE: &[OutputFile] = &[disk(".vhd", Encoding::Vhd)];
 const GCE_IMAGE: &[OutputFile] = &[disk(".gce.tar.gz", Encoding::GoogleCloud)];
-const UKI_ISO: &[OutputFile] = &[file("-uki.iso", &["/build/scratch/uki/signed.iso"])];
-const UKI_CONTAINER: &[OutputFile] = &[file("-uki.tar", &["/build/scratch/uki/kairos-*.tar"])];
-const UKI_EFI: &[OutputFile] = &[output("-uki", &[paths::UKI_EFI], Encoding::Directory)];
+const UKI_ISO: &[OutputFile] = &[file(".iso", &["/build/scratch/uki/signed.iso"])];
+const UKI_CONTAINER: &[OutputFile] = &[file(".tar", &["/build/scratch/uki/kairos-*.tar"])];
+const UKI_EFI: &[OutputFile] = &[output("", &[paths::UKI_EFI], Encoding::Directory)];
 
 impl Format {
     /// Returns the format's row of the table.
@@ -139,9 +142,9 @@ impl Format {
             Self::Qcow2 => row("cloudImage", DISK, QCOW2),
             Self::AzureImage => row("azureImage", DISK, AZURE_IMAGE),
             Self::GceImage => row("gceImage", DISK, GCE_IMAGE),
-            Self::UkiIso => row("uki", SIGNED, UKI_ISO),
-            Self::UkiContainer => row("uki", SIGNED, UKI_CONTAINER),
-            Self::UkiEfi => row("uki", SIGNED, UKI_EFI),
+            Self::UkiIso => row(UKI, SIGNED, UKI_ISO),
+            Self::UkiContainer => row(UKI, SIGNED, UKI_CONTAINER),
+            Self::UkiEfi => row(UKI, SIGNED, UKI_EFI),
         }
     }
 

@@ -292,7 +292,7 @@ impl Plan {
             }
             StepName::BuildCloudImage => {
                 options.push(RunOption::LoopDevices);
-                vec![auroraboot::disk(&self.disk_settings, self.arch())]
+                vec![auroraboot::disk(self)]
             }
             StepName::BuildUki => {
                 let signed = |format: &Format| match format {

@@ -376,6 +376,44 @@ fn disk_settings_are_validated() {
 }
 
 #[test]
+fn bios_disk_is_built_on_amd64() {
+    let files = "artifacts: {qcow2: true, disk: {bios: true}";
+    let plan = planned(&format!("{{image: {{ref: a}}, {files}}}}}"));
+    assert_eq!(plan.arch(), Some("amd64"));
+    assert!(plan.needs_architecture());
+    for spec in [
+        format!("{{image: {{ref: a}}, {files}, arch: arm64}}}}"),
+        format!(
+            "{{image: {{buildOptions: {{version: v1, baseImage: a, model: rpi4}}}}, {files}}}}}"
+        ),
+    ] {
+        assert!(validation_error(&spec).starts_with("Only amd64"), "{spec}");
+    }
+}
+
+#[test]
+fn uki_override_is_whole_base_name() {
+    for (names, expected) in [
+        ("{}", ["my.tar", "my-uki.iso", "my-uki.tar", "my-uki"]),
+        (
+            "{uki: sealed}",
+            ["my.tar", "sealed.iso", "sealed.tar", "sealed"],
+        ),
+    ] {
+        let plan = planned(&format!(
+            "{{image: {{ref: a}}, nameOverride: {names}, \
+             artifacts: {{uki: {{iso: true, container: true, efi: true, keysVolume: k}}}}}}"
+        ));
+        let files: Vec<String> = plan
+            .output_files()
+            .into_iter()
+            .map(|file| file.name)
+            .collect();
+        assert_eq!(files, expected);
+    }
+}
+
+#[test]
 fn build_args_need_dockerfile_and_plain_names() {
     for (fields, expected) in [
         ("buildArgs: {A: b}", "but no Dockerfile"),

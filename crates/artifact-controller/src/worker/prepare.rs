@@ -94,8 +94,7 @@ pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<String> {
         }
     }
     if let Some(url) = &plan.files.netboot_url {
-        let name = plan.names.get(Format::Netboot.row().kind);
-        let script = generated::ipxe(url.trim_end_matches('/'), name.unwrap_or(&plan.artifact));
+        let script = generated::ipxe(url.trim_end_matches('/'), &plan.base_name(Format::Netboot));
         write(&layout.path(paths::NETBOOT_SCRIPT), script)?;
     }
     Ok(warnings.iter().map(|warning| suspicious(warning)).collect())

@@ -24,7 +24,7 @@ struct Rule {
 
 static RULES: LazyLock<Vec<Rule>> = LazyLock::new(|| {
     let mut rules = Vec::new();
-    for crd in api_types::crds::all() {
+    for crd in api_types::crds::described() {
         if crd.spec.group != "operator.kairos.io" {
             continue;
         }

@@ -13,7 +13,7 @@ fn large() -> NodeOp {
             "imagePullSecrets": [{"name": "user"}],
         "hostMountPath": "/system", "cordon": true, "rebootOnSuccess": true,
         "drainOptions": {"enabled": true},
-        "backoffLimit": 2, "activeDeadlineSeconds": 900, "ttlSecondsAfterFinished": 700,
+        "backoffLimit": 2, "activeDeadlineSeconds": 900, "ttlSecondsAfterFinished": 90_000,
         "preflight": {"command": ["check"], "image": "check:1", "privileged": true},
         "verify": {"command": ["verify"]},
         "resources": limits("1Gi"), "preflightResources": limits("2Gi"),

@@ -27,6 +27,7 @@ pub(super) async fn clean_up(context: &Context, node_op: &NodeOp) -> Result<Afte
     if !cleanup::clean_up(context, node_op).await? {
         return Ok(CONFLICT);
     }
+    cleanup::shorten_job_ttls(context, node_op).await?;
     let exclusion = with_new_nodes(context, node_op, |view| {
         new_nodes::exclusion(view, &selection::select(view))
     });

@@ -12,6 +12,7 @@ mod drain;
 mod fallbacks;
 mod fixtures;
 mod gates;
+mod job_ttl;
 mod limits;
 mod local_data;
 mod log;

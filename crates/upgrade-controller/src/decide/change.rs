@@ -172,6 +172,7 @@ impl Edit {
             concurrency: _,
             stop_on_failure: _,
             active_deadline_seconds: _,
+            job_ttl_seconds_after_finished: _,
             rollout:
                 Rollout {
                     before_first_node,

@@ -325,6 +325,7 @@ pub(super) fn updated_spec(
         stop_on_failure: desired.stop_on_failure,
         uncordon_on_failure: desired.uncordon_on_failure,
         active_deadline_seconds: desired.active_deadline_seconds,
+        job_ttl_seconds_after_finished: desired.job_ttl_seconds_after_finished,
         pod_resources: desired.pod_resources,
         rollout: desired.rollout,
         ..spec

@@ -245,7 +245,11 @@ fn new_upgrade_creates_and_mirrors_node_op() {
 }
 
 /// Each row contains an edit of the upgrade's spec, and the fields that it changes in the NodeOp.
-const IN_PLACE_FIELDS: [(&str, &str); 9] = [
+const IN_PLACE_FIELDS: [(&str, &str); 10] = [
+    (
+        "jobTTLSecondsAfterFinished: 0",
+        r#"{"jobTTLSecondsAfterFinished":0}"#,
+    ),
     (
         "activeDeadlineSeconds: 90",
         r#"{"activeDeadlineSeconds":90}"#,
@@ -741,6 +745,37 @@ mod go_operator {
         fixture.upgrade.status = serde_json::from_value(status).unwrap();
         assert_eq!(fixture.reconcile(), "");
         assert_eq!(fixture.state()[1], "Ready");
+    }
+
+    #[test]
+    fn upgrade_of_no_system_fails_until_corrected() {
+        for status in [
+            json!(null),
+            json!({"phase": "Running"}),
+            json!({"phase": "Failed"}),
+        ] {
+            let mut fixture = Fixture::new("image: i\nupgradeActive: false");
+            fixture.upgrade.status = serde_json::from_value(status).unwrap();
+            for attempt in ["1", "2"] {
+                assert_eq!(fixture.reconcile(), "");
+                assert_eq!(fixture.state(), ["InvalidSpec", "Stalled"]);
+                fixture.retry(attempt);
+            }
+            fixture.reconcile();
+            fixture.edit("image: i");
+            assert_eq!(fixture.reconcile(), "create");
+        }
+    }
+
+    #[test]
+    fn completed_upgrade_of_no_system_fails_only_when_retried() {
+        let mut fixture = Fixture::new("image: i\nupgradeActive: false");
+        fixture.upgrade.status = serde_json::from_value(json!({"phase": "Completed"})).unwrap();
+        assert_eq!(fixture.reconcile(), "");
+        assert_eq!(fixture.state(), ["Completed", "Ready"]);
+        fixture.retry("1");
+        assert_eq!(fixture.reconcile(), "");
+        assert_eq!(fixture.state(), ["InvalidSpec", "Stalled"]);
     }
 
     /// The Go operator writes no conditions.

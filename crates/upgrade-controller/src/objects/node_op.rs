@@ -128,6 +128,7 @@ pub(crate) fn updated_rollback_spec(upgrade: &NodeOpUpgradeSpec, spec: NodeOpSpe
             active_deadline_seconds: upgrade.verify_timeout_seconds,
             ..verify
         }),
+        job_ttl_seconds_after_finished: upgrade.job_ttl_seconds_after_finished,
         pod_resources: upgrade.pod_resources.clone(),
         rollout: Rollout {
             workload_timeout_seconds: upgrade.rollout.workload_timeout_seconds,
@@ -226,6 +227,7 @@ fn spec(
         paused,
         verify_timeout_seconds,
         active_deadline_seconds,
+        job_ttl_seconds_after_finished,
         pod_resources,
         rollout,
         // Its default depends on another field.
@@ -287,6 +289,7 @@ fn spec(
         }),
         reboot_timeout_seconds: upgrade.reboot_timeout_seconds(),
         active_deadline_seconds: Some(*active_deadline_seconds),
+        job_ttl_seconds_after_finished: *job_ttl_seconds_after_finished,
         paused: *paused,
         pod_resources: pod_resources.clone(),
         rollout: rollout.clone(),

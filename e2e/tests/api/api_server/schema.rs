@@ -200,8 +200,8 @@ async fn inline_cloud_config_has_byte_limit() {
 async fn go_operator_manifests_are_accepted() {
     let client = cluster().await.client().unwrap();
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/compat");
-    let nested = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/compat/nested");
-    let entries = [directory, nested].map(|directory| std::fs::read_dir(directory).unwrap());
+    let entries = ["", "nested", "v0.5"]
+        .map(|name| std::fs::read_dir(format!("{directory}/{name}")).unwrap());
     let mut seen = 0;
     for entry in entries.into_iter().flatten() {
         let path = entry.unwrap().path();
@@ -221,7 +221,7 @@ async fn go_operator_manifests_are_accepted() {
             }
         }
     }
-    assert!(seen >= 27, "only {seen} manifests seen");
+    assert!(seen >= 36, "only {seen} manifests seen");
 }
 
 #[tokio::test]

@@ -71,13 +71,6 @@ pub(crate) async fn cluster() -> &'static Cluster {
     CLUSTER.get_or_init(start).await
 }
 
-/// Returns 36 for Kubernetes 1.36. Old versions that we build ourselves leave the field `minor`
-/// empty.
-pub(crate) async fn minor_version(client: &Client) -> u32 {
-    let version = client.apiserver_version().await.unwrap().git_version;
-    version.split('.').nth(1).unwrap().parse().unwrap()
-}
-
 /// Whether the API server stores an object that it accepts.
 #[derive(Clone, Copy)]
 pub(crate) enum Mode {

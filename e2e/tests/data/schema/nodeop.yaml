@@ -37,6 +37,8 @@
     nodeReadyTimeoutSeconds: 60
     activeDeadlineSeconds: 900
     ttlSecondsAfterFinished: 600
+    jobTTLSecondsAfterFinished: 0
+    tolerations: [{key: pool, operator: Equal, value: gpu, effect: NoExecute, tolerationSeconds: 60}]
     paused: true
     allowControlPlaneParallel: true
     resources: {requests: {cpu: 1, memory: 64Mi}, limits: {memory: 1.5Gi}}
@@ -124,6 +126,8 @@
   rejected: 'unknown field "spec.rebootOnSucces"'
 - case: an absolute mount path
   spec: {command: ["true"], hostMountPath: /a}
+- case: a mount path with a slash at its end
+  spec: {command: ["true"], hostMountPath: /host/}
 - case: a relative mount path
   spec: {command: ["true"], hostMountPath: host}
   rejected: hostMountPath must be an absolute path below /
@@ -174,6 +178,9 @@
 - case: a negative number of retries
   spec: {command: ["true"], backoffLimit: -1}
   rejected: spec.backoffLimit in body should be greater than or equal to 0
+- case: a negative TTL
+  spec: {command: ["true"], jobTTLSecondsAfterFinished: -1}
+  rejected: spec.jobTTLSecondsAfterFinished in body should be greater than or equal to 0
 - case: a negative drain timeout
   spec: {command: ["true"], drainOptions: {timeoutSeconds: -1}}
   rejected: spec.drainOptions.timeoutSeconds in body should be greater than or equal to 0

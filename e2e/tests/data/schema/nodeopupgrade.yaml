@@ -27,6 +27,7 @@
     fallbackAfterSeconds: 600
     rebootTimeoutSeconds: 900
     verifyTimeoutSeconds: 600
+    jobTTLSecondsAfterFinished: 0
     resources: {requests: {cpu: 1, memory: 64Mi}, limits: {memory: 1.5Gi}}
     preflightResources: {}
     rebootResources: {limits: {memory: 64Mi}}
@@ -91,6 +92,10 @@
   spec: {image: "Registry.example.com:5000/a/b_c-d.e:v1.2-3_x@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}
 - case: an image of a registry that is an address
   spec: {image: "[fd00::1]:5000/kairos"}
+- case: an edit that leaves no system
+  spec: {image: "kairos:v1"}
+  edit: {upgradeActive: false}
+  rejected: nothing would be upgraded
 - case: neither the active nor the recovery system
   spec: {image: "kairos:v1", upgradeActive: false}
   rejected: nothing would be upgraded; set upgradeActive or upgradeRecovery to true

@@ -161,6 +161,37 @@
   spec: {image: {ref: "quay.io/kairos/opensuse:v3.6.0"}, artifacts: {iso: true}}
 - case: a single disk image
   spec: {image: {ref: "kairos:v1"}, artifacts: {qcow2: true}}
+- case: a disk for a BIOS
+  spec: {image: {ref: "kairos:v1"}, artifacts: {cloudImage: true, qcow2: true, iso: true, disk: {bios: true, bootActive: false}}}
+- case: a BIOS on Azure
+  spec: {image: {ref: "kairos:v1"}, artifacts: {qcow2: true, azureImage: true, disk: {bios: true}}}
+  rejected: disk.bios works only for cloudImage and qcow2
+- case: a BIOS on Google Cloud
+  spec: {image: {ref: "kairos:v1"}, artifacts: {cloudImage: true, gceImage: true, disk: {bios: true}}}
+  rejected: build azureImage and gceImage in another OSArtifact
+- case: a BIOS without a disk
+  spec: {image: {ref: "kairos:v1"}, artifacts: {iso: true, disk: {bios: true}}}
+  rejected: disk.bios works only for cloudImage and qcow2
+- case: a BIOS that boots the installed system
+  spec: {image: {ref: "kairos:v1"}, artifacts: {qcow2: true, disk: {bios: true, bootActive: true}}}
+  rejected: bootActive works only with UEFI
+- case: the smallest disk
+  spec: {image: {ref: "kairos:v1"}, artifacts: {qcow2: true, disk: {bootActive: true, stateSlots: 1, noRecovery: true}}}
+- case: a first boot without a disk
+  spec: {image: {ref: "kairos:v1"}, artifacts: {iso: true, disk: {bootActive: true}}}
+  rejected: disk.bootActive needs a disk image
+- case: slots that the first boot would create
+  spec: {image: {ref: "kairos:v1"}, artifacts: {qcow2: true, disk: {stateSlots: 2}}}
+  rejected: stateSlots needs bootActive
+- case: too many slots
+  spec: {image: {ref: "kairos:v1"}, artifacts: {qcow2: true, disk: {bootActive: true, stateSlots: 4}}}
+  rejected: should be less than or equal to 3
+- case: no recovery system with the default slots
+  spec: {image: {ref: "kairos:v1"}, artifacts: {qcow2: true, disk: {bootActive: true, noRecovery: true}}}
+  rejected: a disk without a recovery system has room for only one system
+- case: no recovery system for the first boot
+  spec: {image: {ref: "kairos:v1"}, artifacts: {qcow2: true, disk: {noRecovery: true, stateSlots: 1}}}
+  rejected: stateSlots needs bootActive
 - case: a single signed file
   spec: {image: {ref: "kairos:v1"}, artifacts: {uki: {efi: true, keysVolume: keys}}, volumes: [{name: keys, emptyDir: {}}]}
 - case: files of no kind

@@ -18,7 +18,7 @@ use crate::testing::{artifact, settings};
 fn artifacts() -> Vec<OSArtifact> {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../e2e/tests/data/compat");
     let mut found = Vec::new();
-    for directory in [directory.to_owned(), format!("{directory}/nested")] {
+    for directory in ["", "nested", "v0.5"].map(|name| format!("{directory}/{name}")) {
         for entry in std::fs::read_dir(directory).unwrap() {
             let path = entry.unwrap().path();
             if path.extension().is_none_or(|extension| extension != "yaml") {
@@ -37,7 +37,7 @@ fn artifacts() -> Vec<OSArtifact> {
             );
         }
     }
-    assert_eq!(found.len(), 20);
+    assert_eq!(found.len(), 24);
     found
 }
 
@@ -253,6 +253,64 @@ fn secret_instructions_disable_log_fallback() {
     assert_eq!(policy("inline: FROM a"), "FallbackToLogsOnError");
     assert_eq!(policy("ref: {name: d}"), "File");
     assert_eq!(policy("inline: a, templateValuesFrom: {name: v}"), "File");
+}
+
+/// The other entries may be passwords that must stay out of the image.
+#[test]
+fn template_values_key_mounts_only_its_entry() {
+    let one = json!({"secretName": "v", "items": [{"key": "Mirror", "path": "Mirror"}]});
+    let all = json!({"secretName": "v"});
+    for (key, expected) in [("key: Mirror", &one), ("key: ''", &all), ("", &all)] {
+        for spec in [
+            format!("image: {{ociSpec: {{inline: a, templateValuesFrom: {{name: v, {key}}}}}}}"),
+            format!(
+                "{{baseImageDockerfile: {{name: d}}, \
+                 dockerfileTemplateValuesFrom: {{name: v, {key}}}}}"
+            ),
+        ] {
+            let volumes = pod(&artifact("my", &spec)).spec.unwrap().volumes.unwrap();
+            let values = volumes
+                .iter()
+                .find(|volume| volume.name == "kairos-build-values");
+            assert_eq!(json!(values.unwrap().secret), *expected, "{spec}");
+        }
+    }
+}
+
+/// Another name means another build. These are the names that earlier versions have stored.
+#[test]
+fn operator_update_keeps_builder_names() {
+    let mut disk = artifact(
+        "my",
+        "{image: {ref: a}, artifacts: {qcow2: true, diskSize: 10G}}",
+    );
+    for (name, value) in [
+        ("state_slots", "1"),
+        ("boot_active", "true"),
+        ("no_recovery", "false"),
+    ] {
+        let key = format!("build.kairos.io/disk.{name}");
+        disk.annotations_mut().insert(key, value.to_owned());
+    }
+    let signed = "{image: {ociSpec: {inline: a, templateValuesFrom: {name: v, key: k}}},
+        artifacts: {uki: {iso: true, keysVolume: k}}, nameOverride: {uki: sealed}}";
+    let converted = "{baseImageName: a, iso: true}";
+    let newer_tools = Settings {
+        auroraboot_image: "newer".to_owned(),
+        kairos_init_image: "newer".to_owned(),
+        default_version: "v99.0.0".to_owned(),
+        ..settings()
+    };
+    for (artifact, stored) in [
+        (disk, "my-beea0de6ac"),
+        (artifact("my", signed), "my-a9a5dd4b52"),
+        (artifact("my", converted), "my-9fd6f33160"),
+    ] {
+        for settings in [&settings(), &newer_tools] {
+            let plan = plan(&artifact, settings).unwrap();
+            assert_eq!(builder_name(&artifact, &plan, None), stored);
+        }
+    }
 }
 
 #[test]

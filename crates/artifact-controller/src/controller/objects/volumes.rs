@@ -29,7 +29,10 @@ pub(super) fn volumes(artifact: &OSArtifact, plan: &Plan, settings: &Settings) -
         let file = source.reference.as_ref();
         volumes.extend(file.map(|file| secret(DOCKERFILE, file, "Dockerfile")));
         let values = source.template_values_from.as_ref();
-        volumes.extend(values.map(|values| whole_secret(VALUES, &values.name)));
+        volumes.extend(values.map(|values| match &values.key {
+            Some(key) => secret(VALUES, values, key),
+            None => whole_secret(VALUES, &values.name),
+        }));
     }
     if !plan.build_secrets().is_empty() {
         volumes.push(build_secrets(plan.build_secrets()));

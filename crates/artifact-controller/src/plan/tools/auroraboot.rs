@@ -1,7 +1,7 @@
 //! Command lines of AuroraBoot, v0.24.0 or newer.
 
 use super::command_line::{Argv, CommandLine, Pull};
-use crate::plan::paths;
+use crate::plan::{Plan, paths};
 use crate::syntax::with_registry;
 
 /// Unpacks an image to a directory. AuroraBoot finds credentials through the variable
@@ -88,20 +88,21 @@ pub(crate) fn uki(output_type: &str, directory: &str, overlays: Overlays<'_>) ->
         .positional(&[&root()])
 }
 
-/// Builds a raw disk in [`paths::DISK`]. AuroraBoot chooses the file name. A setting is a key below
-/// `disk` with its value. Without a cloud config, AuroraBoot would set the password `kairos`.
-pub(crate) fn disk(settings: &[String], arch: Option<&str>) -> Argv {
+/// Builds a raw disk in [`paths::DISK`]. AuroraBoot chooses the file name. Without a cloud config,
+/// it would set the password `kairos`.
+pub(crate) fn disk(plan: &Plan) -> Argv {
+    let uefi = (!plan.boots_with_bios()).then_some("disk.efi=true");
     let mut call = CommandLine::new(&["auroraboot"])
         .flag("--cloud-config", paths::CLOUD_CONFIG_TEMPLATE)
-        .flag("--set", "disk.efi=true")
+        .flag_if("--set", uefi)
         .flag("--set", "disable_netboot=true")
         .flag("--set", "disable_http_server=true")
         .flag("--set", &format!("state_dir={}", paths::DISK))
         .flag("--set", &format!("container_image={}", root()));
-    if let Some(arch) = arch {
+    if let Some(arch) = plan.arch() {
         call = call.flag("--set", &format!("arch={arch}"));
     }
-    for setting in settings {
+    for setting in &plan.disk_settings {
         call = call.flag("--set", &format!("disk.{setting}"));
     }
     call.positional(&[])

@@ -73,7 +73,6 @@ fn stage_determines_commands_and_disruption() {
     let both = UpgradeStage::ActiveBeforeRecovery;
     for (input, stage, skip) in [
         ("", active, SkipPolicy::SameVersion),
-        ("upgradeActive: false", active, SkipPolicy::SameVersion),
         ("upgradeRecovery: true", both, SkipPolicy::SameVersion),
         (only_recovery, UpgradeStage::Recovery, SkipPolicy::Never),
         ("force: true", active, SkipPolicy::Never),
@@ -137,6 +136,7 @@ fn fields() -> Vec<(String, Value, String, Value)> {
         ["/rebootTimeoutSeconds", 4000, "/rebootTimeoutSeconds", 4000],
         ["/verifyTimeoutSeconds", 2000, "/verify/activeDeadlineSeconds", 2000],
         ["/activeDeadlineSeconds", 90, "/activeDeadlineSeconds", 90],
+        ["/jobTTLSecondsAfterFinished", 0, "/jobTTLSecondsAfterFinished", 0],
     ]);
     serde_json::from_value(rows).unwrap()
 }
@@ -146,7 +146,7 @@ fn upgrade_of_both_systems() -> Value {
     let spec = "{image: i, imagePullSecrets: [], nodeSelector: {matchLabels: {c: d}}, \
                 excludePaths: [], allow: [], resources: {}, \
                 rebootTimeoutSeconds: 5000, stopOnFailure: true, upgradeRecovery: true, \
-                includeNewNodes: true, rollbackOnFailure: true, \
+                includeNewNodes: true, rollbackOnFailure: true, jobTTLSecondsAfterFinished: 9, \
                 drainOptions: {gracePeriodSeconds: 0, deleteEmptyDirData: true}}";
     serde_json::to_value(upgrade(spec).spec).unwrap()
 }

@@ -101,6 +101,21 @@ async fn disk_annotation_rebuilds_only_disk_images() {
 }
 
 #[tokio::test]
+async fn disk_annotation_moves_to_spec_without_build() {
+    let annotation = "build.kairos.io/disk.boot_active";
+    let (world, _) = building("{image: {ref: a}, artifacts: {cloudImage: true}}").await;
+    world.annotate(annotation, Some("true"));
+    let annotated = world.settle().await.builder_pod;
+    assert!(annotated.is_some());
+    world.edit(|artifact| artifact["spec"]["artifacts"]["disk"] = json!({"bootActive": true}));
+    assert_eq!(world.settle().await.builder_pod, annotated);
+    world.annotate(annotation, None);
+    assert_eq!(world.settle().await.builder_pod, annotated);
+    world.edit(|artifact| artifact["spec"]["artifacts"]["disk"]["stateSlots"] = json!(2));
+    assert_ne!(world.settle().await.builder_pod, annotated);
+}
+
+#[tokio::test]
 async fn removing_rebuild_annotation_builds_nothing() {
     let (world, first) = ready(ISO).await;
     world.annotate("build.kairos.io/rebuild", Some("1"));
