@@ -209,11 +209,11 @@ artifact:
     digest: ""
   tools:
     # Image with AuroraBoot, which builds bootable images.
-    auroraboot: quay.io/kairos/auroraboot:v4.7.0
+    auroraboot: quay.io/kairos/auroraboot:v4.9.3
     # Image with buildah, which builds Dockerfiles.
     buildah: quay.io/containers/buildah:v1.43.1
     # Image with kairos-init, which converts other images to Kairos images.
-    kairosInit: quay.io/kairos/kairos-init:v4.7.0
+    kairosInit: quay.io/kairos/kairos-init:v4.9.3
   # Kairos version of converted images whose OSArtifact sets none. If empty, see
   # `artifact-controller --help`.
   defaultKairosVersion: ""

@@ -69,9 +69,9 @@ spec:
         - "--log-format=json"
         - "--log-level=info"
         - "--upload-check-address=0.0.0.0:8081"
-        - "--auroraboot-image=quay.io/kairos/auroraboot:v4.7.0"
+        - "--auroraboot-image=quay.io/kairos/auroraboot:v4.9.3"
         - "--buildah-image=quay.io/containers/buildah:v1.43.1"
-        - "--kairos-init-image=quay.io/kairos/kairos-init:v4.7.0"
+        - "--kairos-init-image=quay.io/kairos/kairos-init:v4.9.3"
         env:
         # The image of the controller also contains the worker, which runs in builder Pods.
         - name: WORKER_IMAGE

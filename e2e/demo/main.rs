@@ -76,7 +76,7 @@ const BOOTABLE: &str = "10.99.0.1:5000/kairos/debian:v1.0.0";
 const MIRROR: &str = "10.99.0.1:5000/kairos";
 /// The default tool images of the artifact-controller. They are stand-ins too.
 const TOOLS: [&str; 2] = [
-    "quay.io/kairos/auroraboot:v4.7.0",
+    "quay.io/kairos/auroraboot:v4.9.3",
     "quay.io/containers/buildah:v1.43.1",
 ];
 /// A volume for the output of one build, backed by a directory on the build node.

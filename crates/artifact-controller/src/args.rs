@@ -78,7 +78,7 @@ pub struct Settings {
     #[arg(
         long,
         env = "AURORABOOT_IMAGE",
-        default_value = "quay.io/kairos/auroraboot:v4.7.0"
+        default_value = "quay.io/kairos/auroraboot:v4.9.3"
     )]
     pub auroraboot_image: String,
 
@@ -94,7 +94,7 @@ pub struct Settings {
     #[arg(
         long,
         env = "KAIROS_INIT_IMAGE",
-        default_value = "quay.io/kairos/kairos-init:v4.7.0"
+        default_value = "quay.io/kairos/kairos-init:v4.9.3"
     )]
     pub kairos_init_image: String,
 
@@ -102,7 +102,7 @@ pub struct Settings {
     #[arg(
         long = "default-kairos-version",
         env = "DEFAULT_KAIROS_VERSION",
-        default_value = "v4.7.0",
+        default_value = "v4.9.3",
         value_parser = version
     )]
     pub default_version: String,

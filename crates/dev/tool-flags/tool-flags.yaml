@@ -1,4 +1,4 @@
-# Flags of the tools that a build may use: AuroraBoot v0.24.0, kairos-init v0.17.3, and
+# Flags of the tools that a build may use: AuroraBoot and kairos-init of Kairos v4.9.3, and
 # buildah 1.43. src/lib.rs explains the fields.
 auroraboot:
   # AuroraBoot and kairos-init silently ignore flags after the first positional word.
@@ -23,20 +23,22 @@ auroraboot:
     disk.gce: bool
     disk.vhd: bool
     disk.bios: bool
-    # MiB. Text that is not a whole number is logged and taken as 0.
-    disk.size: number
-    disk.state_size: number
+    disk.maas: bool
     disk.partitions: bool
+    disk.boot_active: bool
+    disk.state_slots: ["1", "2", "3"]
+    disk.no_recovery: bool
+    # MiB.
+    disk.size: count
+    disk.state_size: count
+    disk.recovery_image_size: count
     iso.override_name: text
     iso.include_date: bool
     iso.overlay_iso: text
     iso.overlay_rootfs: text
     iso.extend-live-cmdline: text
-  # Only the annotations build.kairos.io/disk.* of an OSArtifact set these.
-  newer_set:
-    disk.boot_active: bool
-    disk.state_slots: ["1", "2", "3"]
-    disk.no_recovery: bool
+    iso.live_console: text
+    iso.default_grub_entry: text
   commands:
     build-iso:
       flags:
@@ -53,6 +55,10 @@ auroraboot:
         -l: text
         --arch: [amd64, arm64]
         --extend-live-cmdline: text
+        --live-console: text
+        --default-grub-entry: text
+        --extension: text
+        --extensions-catalog: text
         --allow-insecure-registries: bool
         --insecure: bool
       positional: [1]
@@ -63,6 +69,7 @@ auroraboot:
         --loglevel: text
         -l: text
         --allow-insecure-registries: bool
+        --insecure: bool
       positional: [2]
       source: 0
     netboot:
@@ -99,6 +106,12 @@ auroraboot:
         --include-version-in-config: bool
         --include-cmdline-in-config: bool
         --efi-size-warn: count
+        --cloud-config: text
+        --standard-iso: text
+        --extension: text
+        --extensions-catalog: text
+        --allow-insecure-registries: bool
+        --insecure: bool
       required: [--tpm-pcr-private-key, --sb-key, --sb-cert]
       exclusive: [[--extra-cmdline, -c], [--extend-cmdline, -x]]
       positional: [1]
@@ -108,7 +121,10 @@ auroraboot:
         --output: text
         -o: text
         --expiration-in-days: count
+        -e: count
         --custom-cert-dir: text
+        --existing-keys-dir: text
+        --overwrite: bool
         --skip-microsoft-certs-I-KNOW-WHAT-IM-DOING: bool
       positional: [1]
 kairos-init:
@@ -116,7 +132,8 @@ kairos-init:
   global:
     -s: [install, init, all]
     -l: text
-    -m: [generic, rpi3, rpi4, nvidia-jetson-agx-orin, nvidia-jetson-orin-nx]
+    -m: [generic, rpi3, rpi4, nvidia-jetson-agx-orin, nvidia-jetson-orin-nx, nvidia-jetson-thor,
+      nvidia-dgx-spark]
     -p: text
     --provider-*-version: text
     --provider-*-config: text
@@ -125,6 +142,8 @@ kairos-init:
     -t: ["true", "1"]
     -x: bool
     --skip-step: text
+    --skip-check: bool
+    --dry-run: bool
   required: [--version]
   positional: [0]
   commands:

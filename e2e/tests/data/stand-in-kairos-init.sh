@@ -26,7 +26,7 @@ while [ $# -gt 0 ]; do
   esac
   shift
   case $flag in
-    -x|--fips)
+    -x|--fips|--skip-check|--dry-run)
       case $value in ''|true|false) continue ;; *) reject "$flag is a switch, not '$value'" ;; esac ;;
     -s|-l|-m|-p|--version|-t|--skip-step|--provider-?*-version|--provider-?*-config) ;;
     *) reject "unknown flag or argument $flag" ;;
@@ -40,7 +40,8 @@ while [ $# -gt 0 ]; do
     -s) case $value in install|init|all) stage=$value ;; *) reject "stage $value" ;; esac ;;
     -m)
       case $value in
-        generic|rpi3|rpi4|nvidia-jetson-agx-orin|nvidia-jetson-orin-nx) model=$value ;;
+        generic|rpi3|rpi4|nvidia-jetson-agx-orin|nvidia-jetson-orin-nx|nvidia-jetson-thor|nvidia-dgx-spark)
+          model=$value ;;
         *) reject "model $value" ;;
       esac ;;
     -l) case $value in ''|-*) reject "$flag has no value" ;; *) level=$value ;; esac ;;

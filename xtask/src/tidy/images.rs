@@ -8,10 +8,10 @@ const IMAGES: [&str; 11] = [
     "quay.io/kairos/hadron:v0.4.0-standard-amd64-generic-v4.1.2-k3s-v1.34.8-k3s1",
     "quay.io/kairos/hadron:v0.0.4-standard-amd64-generic-v4.0.3-k3s-v1.33.9-k3s1",
     "quay.io/kairos/ubuntu:24.04-standard-amd64-generic-v3.7.2-k3s-v1.33.7-k3s3",
-    "quay.io/kairos/kairos-init:v4.7.0",
+    "quay.io/kairos/kairos-init:v4.9.3",
     // Automatic updates read the approved release from this tag.
     "quay.io/kairos/kairos-init:latest",
-    "quay.io/kairos/auroraboot:v4.7.0",
+    "quay.io/kairos/auroraboot:v4.9.3",
     // The version whose web UI was tried, see deploy/examples/auroraboot.yaml.
     "quay.io/kairos/auroraboot:v0.26.2",
     "quay.io/containers/buildah:v1.43.1",
@@ -47,16 +47,10 @@ pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
     findings
 }
 
-/// Reports defaults of builds that do not fit the Kairos that the docs install, or the buildah that
-/// the tests run. Nodes reject an image from an older kairos-init than their own.
+/// Reports defaults of builds that are not from one Kairos release, or that do not fit the buildah
+/// that the tests run.
 fn check_defaults(files: &[(String, String)]) -> Vec<String> {
-    let after = |name: &str| {
-        IMAGES
-            .iter()
-            .find_map(|image| Some(image.split_once(name)?.1))
-    };
-    let kairos = after("-generic-").and_then(|rest| rest.split('-').next());
-    let kairos = kairos.unwrap_or_default();
+    let kairos = after("/kairos-init:").unwrap_or_default();
     let buildah = after("/buildah:v").and_then(|version| version.rsplit_once('.'));
     let (buildah_minor, _patch) = buildah.unwrap_or_default();
     [
@@ -78,6 +72,13 @@ fn check_defaults(files: &[(String, String)]) -> Vec<String> {
         format!("{file}: lacks `{expected}`; use the versions of xtask/src/tidy/images.rs")
     })
     .collect()
+}
+
+/// Returns what follows `name` in the first of the [`IMAGES`] that has it.
+fn after(name: &str) -> Option<&'static str> {
+    IMAGES
+        .iter()
+        .find_map(|image| Some(image.split_once(name)?.1))
 }
 
 fn is_test(path: &str) -> bool {
@@ -116,6 +117,16 @@ mod tests {
             let prefix = format!("{path}:3: names quay.io/kairos/ubuntu:v3; ");
             assert!(findings[0].starts_with(&prefix), "{findings:?}");
         }
+    }
+
+    /// Nodes reject an image from an older kairos-init than their own.
+    #[test]
+    fn default_tools_are_not_older_than_documented_image() {
+        let version = |name| -> Vec<u32> {
+            let tag = after(name).unwrap().split('-').next().unwrap();
+            tag.split('.').map(|part| part.parse().unwrap()).collect()
+        };
+        assert!(version("/kairos-init:v") >= version("-generic-v"));
     }
 
     #[test]

@@ -20,6 +20,12 @@ const SEPARATOR: &str = " | ";
 const FAILED_INSTRUCTION: &str = "building at STEP \"";
 /// The start of buildah's error about the syntax of a Dockerfile.
 const PARSE_ERROR: &str = "parsing main Dockerfile";
+/// What precedes and follows the reasons for which kairos-init rejects an image, since v4.8.0. The
+/// rest of that line advises flags, which an OSArtifact cannot set.
+const REJECTION: (&str, &str) = (
+    "Error: this system cannot become a Kairos system: ",
+    " (run 'kairos-init check'",
+);
 const KEYWORDS: &str = "ADD ARG CMD COPY ENTRYPOINT ENV EXPOSE FROM HEALTHCHECK LABEL MAINTAINER \
     ONBUILD RUN SHELL STOPSIGNAL USER VOLUME WORKDIR";
 
@@ -37,6 +43,8 @@ pub(crate) enum Instruction {
 pub(crate) struct Tail {
     lines: VecDeque<String>,
     command_errors: CommandErrors,
+    /// Why kairos-init has rejected the image.
+    rejection: Option<String>,
 }
 
 impl Tail {
@@ -58,6 +66,10 @@ impl Tail {
             *self = Self::default();
             return;
         }
+        if let Some(rest) = line.strip_prefix(REJECTION.0) {
+            let (reasons, _advice) = rest.split_once(REJECTION.1).unwrap_or((rest, ""));
+            self.rejection = Some(shorten(reasons, 2 * MAX_PART_BYTES));
+        }
         if self.lines.len() == MAX_LINES {
             self.lines.pop_front();
         }
@@ -68,6 +80,12 @@ impl Tail {
     /// If a command within the tool has failed, that line has only an exit status, so the preceding
     /// output is appended. If the tool has logged the errors of that command, they come first.
     pub(crate) fn cause(mut self, instruction: Instruction) -> Option<String> {
+        if let Some(reasons) = self.rejection {
+            return Some(format!(
+                "kairos-init rejects the base image: {reasons}. Choose another one, or install \
+                 what is missing in a Dockerfile"
+            ));
+        }
         let error = self.lines.pop_back()?;
         let error = error.trim_start();
         let error = match (error.split_once(FAILED_INSTRUCTION), instruction) {
@@ -211,6 +229,36 @@ mod tests {
              cannot stat /tmp/rootfs | Failed creating the image | 1 error occurred:"
         );
         assert_eq!(cause("redis: ERR unknown"), "redis: ERR unknown");
+    }
+
+    /// kairos-init v4.9.3 prints these lines, with one reason for each failed check.
+    #[test]
+    fn cause_names_why_kairos_init_rejects_image() {
+        let family = "family: kairos-init knows neither ID=gentoo nor ID_LIKE=none";
+        let log = |reasons: &str| {
+            let error = format!(
+                "this system cannot become a Kairos system: {reasons} (run 'kairos-init check' \
+                 with the same --stage, --skip-step, --model, --stage-extensions and -t for the \
+                 full list, or pass --skip-check to go on anyway)"
+            );
+            format!(
+                "STEP 4/6: RUN /kairos-init\n  fail  {family}\n\n\
+                 2027-01-10T07:05:39Z ERR [7] {error}\nError: {error}\n\
+                 Error: building at STEP \"RUN /kairos-init\": exit status 1"
+            )
+        };
+        let reasons = format!("{family}; less is missing (console); mount.nfs is missing (NFS)");
+        assert_eq!(
+            cause(&log(&reasons)),
+            format!(
+                "kairos-init rejects the base image: {reasons}. Choose another one, or install \
+                 what is missing in a Dockerfile"
+            )
+        );
+        let many = cause(&log(&[reasons.as_str(); 9].join("; ")));
+        assert!(many.contains(&reasons) && many.len() <= MAX_BYTES, "{many}");
+        let later = format!("{}\nSTEP 5/6: RUN false\nother", log(&reasons));
+        assert_eq!(cause(&later), "other");
     }
 
     #[test]

@@ -26,9 +26,6 @@ struct Tool {
     positional: Vec<usize>,
     #[serde(default)]
     set: BTreeMap<String, Value>,
-    /// Keys of `--set` that only newer versions than the tested one know.
-    #[serde(default)]
-    newer_set: BTreeMap<String, Value>,
     commands: BTreeMap<String, Command>,
 }
 
@@ -47,8 +44,7 @@ struct Command {
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 enum Value {
-    /// One of text, number, count, bool, version, source and set. The tools take an invalid number
-    /// as 0, and reject an invalid count. A bool needs no value.
+    /// One of text, count, bool, version, source and set. A bool needs no value.
     Kind(String),
     /// The only allowed values.
     OneOf(Vec<String>),
@@ -179,10 +175,6 @@ fn check_value(flag: &str, value: &str, kind: &Value, tool: &Tool) -> Result<(),
         Value::Kind(kind) => match kind.as_str() {
             "bool" if ["", "true", "false"].contains(&value) => Ok(()),
             "bool" => reject("neither true nor false"),
-            "number" if !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit()) => {
-                Ok(())
-            }
-            "number" => reject("not a whole number: the tool takes it as 0"),
             "count" if value.parse::<u32>().is_ok() => Ok(()),
             "count" => reject("not a whole number"),
             "version" if is_version(value) => Ok(()),
@@ -195,7 +187,6 @@ fn check_value(flag: &str, value: &str, kind: &Value, tool: &Tool) -> Result<(),
                 let kind = tool
                     .set
                     .get(key)
-                    .or_else(|| tool.newer_set.get(key))
                     .ok_or_else(|| format!("{flag} has no key {key}"))?;
                 check_value(key, value, kind, tool)
             }

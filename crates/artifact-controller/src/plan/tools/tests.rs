@@ -80,6 +80,32 @@ proptest! {
 }
 
 #[test]
+fn disk_options_reach_auroraboot() {
+    for (disk, expected) in [
+        (json!({}), "efi=true"),
+        (json!({"bios": false, "bootActive": false}), "efi=true"),
+        (json!({"bios": true}), "bios=true"),
+        (
+            json!({"bootActive": true, "stateSlots": 1, "noRecovery": true}),
+            "efi=true boot_active=true no_recovery=true state_slots=1",
+        ),
+    ] {
+        let spec = json!({"image": {"ref": "a"}, "artifacts": {"qcow2": true, "disk": disk}});
+        let calls = calls(&spec, false);
+        let call = calls
+            .iter()
+            .find(|call| call[1] == "--cloud-config")
+            .unwrap();
+        check(call).unwrap();
+        let settings: Vec<&str> = call
+            .iter()
+            .filter_map(|word| word.strip_prefix("disk."))
+            .collect();
+        assert_eq!(settings.join(" "), expected);
+    }
+}
+
+#[test]
 fn kairos_init_accepts_both_stages() {
     let usual = BuildOptions {
         version: "v3.6.0".into(),
@@ -138,8 +164,8 @@ const INVALID_COMMANDS: &[(&str, &str)] = &[
     ),
     ("auroraboot build-iso /rootfs", "is not an image source"),
     (
-        "auroraboot build-uki --cloud-config c -t iso dir:/rootfs",
-        "--cloud-config is not a flag here",
+        "auroraboot build-uki --override-name my -t iso dir:/rootfs",
+        "--override-name is not a flag here",
     ),
     (
         "auroraboot build-uki --arch amd64 -t iso dir:/rootfs",
@@ -167,8 +193,8 @@ const INVALID_COMMANDS: &[(&str, &str)] = &[
         "silently dropped",
     ),
     (
-        "auroraboot unpack --insecure quay.io/a:v1 /rootfs",
-        "--insecure is not a flag here",
+        "auroraboot unpack --tls-verify quay.io/a:v1 /rootfs",
+        "--tls-verify is not a flag here",
     ),
     ("auroraboot netboot my.iso /out", "2 positional arguments"),
     (
@@ -177,11 +203,11 @@ const INVALID_COMMANDS: &[(&str, &str)] = &[
     ),
     (
         "auroraboot --set disk.size=16G --set disk.efi=true",
-        "takes it as 0",
+        "not a whole number",
     ),
     (
         "auroraboot --set disk.size= --set disk.efi=true",
-        "takes it as 0",
+        "not a whole number",
     ),
     ("auroraboot --set disk.efi=yes", "neither true nor false"),
     ("auroraboot --set disk.vmdk=true", "has no key disk.vmdk"),
