@@ -43,7 +43,7 @@ pub(crate) async fn assert_flux_keeps(
 }
 
 /// Returns a shell for a cluster with all CRDs that the examples need.
-async fn with_crds(fixture: &Fixture) -> Shell {
+pub(super) async fn with_crds(fixture: &Fixture) -> Shell {
     fixture
         .cluster
         .apply_yaml(include_str!("git.yaml"))

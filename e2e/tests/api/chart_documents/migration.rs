@@ -2,20 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
-use api_types::names::FINALIZER_GO_OPERATOR_NODEOP;
-use api_types::nodeop::{NodeOp, Phase};
-use api_types::nodeopupgrade::NodeOpUpgrade;
-use api_types::osartifact::OSArtifact;
 use e2e::chart;
 use e2e::operator::{self, NAMESPACE};
 use e2e::supervisor::ProcessHandle;
-use e2e::wait::eventually;
+use e2e::wait::{self, eventually};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::coordination::v1::Lease;
-use kube::api::{ListParams, Patch, PatchParams};
+use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
+use super::commands_with;
 use super::gitops::assert_flux_keeps;
 use super::pages::{Piece, pieces};
 use super::shell::Shell;
@@ -23,16 +20,18 @@ use crate::api::chart_cluster::fixture::Fixture;
 
 const FROM_GO_OPERATOR: &str = "docs/migrate.md";
 const FROM_SYSTEM_UPGRADE_CONTROLLER: &str = "docs/system-upgrade-controller.md";
-/// The page warns against the first two commands. The third is an alternative to the installation
-/// with Helm, so it runs last.
-const NOT_RUN: [&str; 3] = [
-    "kubectl delete -f install.yaml\n",
-    "kubectl delete -k deploy/default\n",
-    "kubectl apply -k deploy/default\n",
-];
-/// Removes this operator, if it was installed without Helm.
-const REMOVE: &str =
-    "kubectl delete namespace kairos-operator kairos-operator-detect --ignore-not-found\n";
+const UNINSTALL: &str = "docs/uninstall.md";
+/// The page warns against this command.
+const NOT_RUN: &str = "kubectl delete -f install.yaml\n";
+/// Lists what the user has in the namespace of the chart, apart from operations.
+const USER_OBJECTS: &str = "kubectl get --namespace kairos-operator \
+    osartifact/built pvc/built-artifacts secret/signing-keys --no-headers \
+    -o custom-columns=:metadata.uid,:metadata.deletionTimestamp";
+/// What the guide has to find among the [`objects`], whatever their phases say.
+const NODES_IN_PROGRESS: &str = "continues simulated-1 Draining
+rebooting simulated-0 Completed
+under-way simulated-0 Running
+under-way simulated-1 Pending";
 const CONTROLLERS: [(&str, &str); 4] = [
     ("nodeop-controller", "--shutdown-grace-seconds=1"),
     ("upgrade-controller", "--shutdown-grace-seconds=1"),
@@ -40,58 +39,34 @@ const CONTROLLERS: [(&str, &str); 4] = [
     ("node-labeller", "--detect-image=detect"),
 ];
 
-/// Nothing may run twice.
 #[tokio::test]
 async fn migrates_from_go_operator_and_back() {
+    migrate_and_revert("").await;
+}
+
+/// `helm uninstall` would delete the namespace, as by default up to v0.4.0.
+#[tokio::test]
+async fn migrates_from_chart_that_owns_namespace() {
+    migrate_and_revert("--set namespace.create=true").await;
+}
+
+/// Follows the guide with all objects in the namespace of the Go operator's chart. Nothing may be
+/// lost, and nothing may run twice.
+async fn migrate_and_revert(helm_values: &str) {
     let fixture = Fixture::new().await;
     let shell = Shell::new(&fixture);
-    // The Go operator is installed twice here, so that the commands for both kinds of installation
-    // have something to remove.
-    let chart = stand_in("go-operator");
-    let manifests = stand_in("go-operator.yaml");
-    let install = format!(
-        "helm install kairos-operator {} --namespace kairos-operator --create-namespace",
-        chart.display()
-    );
-    shell.run("setup", &install).await;
-    assert_is_refused(&shell, "kairos-operator/kairos-operator").await;
-    let install = format!(
-        "(cat {chart}/crds/*.yaml; echo ---; cat {manifests}) > install.yaml\n\
-         kubectl apply --server-side --force-conflicts -f install.yaml",
-        chart = chart.display(),
-        manifests = manifests.display(),
-    );
-    shell.run("setup", &install).await;
-    objects(&fixture).await;
-    // A failed operation has left this cordon.
-    shell.run("setup", "kubectl cordon simulated-0").await;
+    install_go_operator(&shell, helm_values).await;
+    objects(&fixture, &shell).await;
+    let user_objects = shell.run("setup", USER_OBJECTS).await;
 
     let mut running: Vec<ProcessHandle> = Vec::new();
     for piece in read(FROM_GO_OPERATOR) {
         let Piece::Commands(commands) = piece else {
             panic!("a manifest that no test applies")
         };
-        if NOT_RUN.contains(&&*commands) {
+        if commands == NOT_RUN {
             continue;
         }
-        if commands.contains("delete nodeopupgrades,nodeops --all") {
-            assert_eq!(jobs(&fixture).await, ["old-job"], "Jobs of ours");
-        }
-        if commands.contains("kubectl delete namespace kairos-operator") {
-            for process in running.drain(..) {
-                process.kill().unwrap();
-            }
-        }
-        let for_this_cluster = commands
-            .replace("NODE", "simulated-0")
-            .replace(
-                "NAMESPACE patch nodeopupgrade NAME",
-                "default patch nodeopupgrade up",
-            )
-            .replace(
-                " kairos-operator/kairos-operator",
-                &format!(" {}", chart.display()),
-            );
         if commands.contains("deployment/operator-kairos-operator") {
             assert_is_refused(&shell, "operator-system/operator-kairos-operator").await;
         }
@@ -99,26 +74,67 @@ async fn migrates_from_go_operator_and_back() {
         if installs {
             is_ready_for_this_operator(&fixture, &shell).await;
         }
-        shell.run(FROM_GO_OPERATOR, &for_this_cluster).await;
+        let chart = format!(" {}", stand_in("go-operator").display());
+        let for_this_cluster = commands
+            .replace("NODE", "simulated-0")
+            .replace("--namespace NAMESPACE", "--namespace kairos-operator")
+            .replace(" kairos-operator/kairos-operator", &chart);
+        let mut output = String::new();
+        for name in ["up", "three-at-once"] {
+            let named = for_this_cluster.replace("upgrade NAME", &format!("upgrade {name}"));
+            output = shell.run(FROM_GO_OPERATOR, &named).await;
+            if named == for_this_cluster {
+                break;
+            }
+        }
+        if commands.contains(".status.nodeStatuses") {
+            assert_eq!(output.trim(), NODES_IN_PROGRESS);
+        }
         if installs {
             for (name, argument) in CONTROLLERS {
                 running.push(fixture.start(name, &[argument]).await);
             }
-            taken_over(&fixture).await;
+            taken_over(&fixture, &shell).await;
+        }
+        if commands.contains("kubectl delete nodeopupgrades") {
+            for process in running.drain(..) {
+                process.kill().unwrap();
+            }
+            fixture.uninstall().await;
         }
     }
     assert!(running.is_empty(), "the page does not remove this operator");
+    assert_eq!(shell.run("the end", USER_OBJECTS).await, user_objects);
     assert_only_artifact_is_left(&shell).await;
     assert!(!fixture.knows_verify().await, "the CRDs are still ours");
     // The Go operator is installed again, so this covers the procedure without Helm.
     let kustomize = "kubectl apply -k deploy/default";
     shell.run(FROM_GO_OPERATOR, kustomize).await;
     assert!(fixture.knows_verify().await, "the CRDs were not updated");
-    let page = std::fs::read_to_string(chart::root().join(FROM_GO_OPERATOR)).unwrap();
-    assert!(page.contains(REMOVE), "the page has another command");
-    shell.run(FROM_GO_OPERATOR, REMOVE).await;
-    assert_only_artifact_is_left(&shell).await;
+    let remove = commands_with(UNINSTALL, "kubectl delete -k");
+    shell.run(UNINSTALL, &remove).await;
+    assert_eq!(shell.run("the end", USER_OBJECTS).await, user_objects);
     shell.run(FROM_GO_OPERATOR, kustomize).await;
+}
+
+/// Installs the Go operator twice, so that the commands for both kinds of installation have
+/// something to remove.
+async fn install_go_operator(shell: &Shell, helm_values: &str) {
+    let [chart, manifests, labeler] = ["go-operator", "go-operator.yaml", "node-labeler.yaml"]
+        .map(|name| stand_in(name).display().to_string());
+    let install = format!(
+        "helm install kairos-operator {chart} --namespace kairos-operator --create-namespace \
+         {helm_values}"
+    );
+    shell.run("setup", &install).await;
+    assert_is_refused(shell, "kairos-operator/kairos-operator").await;
+    let install = format!(
+        "(cat {chart}/crds/*.yaml; echo ---; cat {manifests}) > install.yaml
+         kubectl apply --server-side --force-conflicts -f install.yaml
+         kubectl apply --namespace kairos-operator -f {labeler}
+         kubectl apply --namespace operator-system -f {labeler}"
+    );
+    shell.run("setup", &install).await;
 }
 
 #[tokio::test]
@@ -128,7 +144,10 @@ async fn go_operator_is_found_elsewhere_and_without_deployment() {
     let chart = stand_in("go-operator");
     let install = |namespace| {
         let chart = chart.display();
-        format!("helm install kairos-operator {chart} --namespace {namespace} --create-namespace")
+        format!(
+            "helm install kairos-operator {chart} --namespace {namespace} --create-namespace \
+             --set namespace.create=true"
+        )
     };
     shell.run("setup", &install("kairos-system")).await;
     assert_is_refused(&shell, "kairos-system/kairos-operator").await;
@@ -139,14 +158,14 @@ async fn go_operator_is_found_elsewhere_and_without_deployment() {
     // Helm does not delete a namespace with this annotation.
     let keep = "kubectl annotate namespace kairos-operator helm.sh/resource-policy=keep\n\
                 helm upgrade kairos-operator \"$CHART\" --namespace kairos-operator \
-                --take-ownership --dry-run=server";
+                --take-ownership --reset-values --dry-run=server";
     shell.run("check", keep).await;
 }
 
 /// Over the official chart, these flags would otherwise delete its namespace.
 async fn assert_is_refused(shell: &Shell, object: &str) {
     let install = "! helm upgrade --install kairos-operator \"$CHART\" --namespace kairos-operator \
-                   --create-namespace --take-ownership --force-conflicts";
+                   --create-namespace --take-ownership --force-conflicts --reset-values";
     let error = shell.run("check", install).await;
     assert!(error.contains(object), "{error}");
     assert!(error.contains(FROM_GO_OPERATOR), "{error}");
@@ -159,6 +178,7 @@ async fn is_ready_for_this_operator(fixture: &Fixture, shell: &Shell) {
         "crd/nodeopupgrades.operator.kairos.io",
         "crd/osartifacts.build.kairos.io",
         "namespace/operator-system",
+        "namespace/kairos-operator",
     ] {
         let field = [
             "metadata",
@@ -168,10 +188,12 @@ async fn is_ready_for_this_operator(fixture: &Fixture, shell: &Shell) {
         assert_flux_keeps(shell, object, &field, "disabled").await;
     }
     assert!(!fixture.is_cordoned().await);
-    let bindings = "kubectl get clusterrolebindings --selector=of=go-operator -o name";
-    assert_eq!(shell.run("check", bindings).await.trim(), "");
-    let concurrency = "kubectl get nodeopupgrade up -o jsonpath={.spec.concurrency}";
-    assert_eq!(shell.run("check", concurrency).await.trim(), "1");
+    let left = "kubectl get --all-namespaces --selector=of=go-operator -o name \
+                clusterrolebindings,deployments,daemonsets,jobs,leases,serviceaccounts";
+    assert_eq!(shell.run("check", left).await.trim(), "");
+    let concurrency = "kubectl get --namespace kairos-operator nodeopupgrades up three-at-once \
+                       -o 'jsonpath={.items[*].spec.concurrency}'";
+    assert_eq!(shell.run("check", concurrency).await.trim(), "1 3");
 }
 
 async fn assert_only_artifact_is_left(shell: &Shell) {
@@ -210,7 +232,9 @@ async fn migrates_from_system_upgrade_controller() {
     for piece in others {
         match piece {
             Piece::Commands(commands) => {
-                let commands = commands.replace("uncordon NODE", "uncordon simulated-0");
+                let commands = commands
+                    .replace("uncordon NODE", "uncordon simulated-0")
+                    .replace("PLAN", "os-upgrade");
                 shell.run(FROM_SYSTEM_UPGRADE_CONTROLLER, &commands).await;
             }
             Piece::Manifest(manifest) => {
@@ -237,72 +261,34 @@ fn stand_in(name: &str) -> PathBuf {
 }
 
 async fn jobs(fixture: &Fixture) -> Vec<String> {
-    let api: Api<Job> = Api::all(fixture.client.clone());
+    let api: Api<Job> = Api::namespaced(fixture.client.clone(), NAMESPACE);
     let jobs = api.list(&ListParams::default()).await.unwrap();
     jobs.iter().map(ResourceExt::name_any).collect()
 }
 
-/// Creates objects as the Go operator leaves them: a NodeOpUpgrade, an OSArtifact, a finished
-/// NodeOp whose Job is gone, and a running NodeOp with a Job.
-async fn objects(fixture: &Fixture) {
-    for (name, status) in [
-        (
-            "done",
-            json!({"phase": "Completed", "nodeStatuses": {
-                "simulated-0": {
-                    "phase": "Completed", "jobName": "done-job", "rebootStatus": "completed",
-                },
-            }}),
-        ),
-        (
-            "under-way",
-            json!({"phase": "Running", "nodeStatuses": {
-                "simulated-0": {
-                    "phase": "Running", "jobName": "old-job", "rebootStatus": "not-requested",
-                },
-                "simulated-1": {"phase": "Pending"},
-            }}),
-        ),
-    ] {
-        let manifest = json!({
-            "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeOp",
-            "metadata": {"name": name, "finalizers": [FINALIZER_GO_OPERATOR_NODEOP]},
-            "spec": {"command": ["run"]},
-        });
-        let created = fixture.create("default", manifest).await;
-        let api: Api<NodeOp> = Api::namespaced(fixture.client.clone(), "default");
-        let patch = Patch::Merge(json!({"status": status}));
-        api.patch_status(name, &PatchParams::default(), &patch)
-            .await
-            .unwrap();
+/// Creates objects as the Go operator leaves them, in the namespace of its chart. Only the running
+/// NodeOp still has a Job.
+async fn objects(fixture: &Fixture, shell: &Shell) {
+    let text = include_str!("migration/objects.yaml");
+    for manifest in serde_saphyr::from_multiple::<Value>(text).unwrap() {
+        let created = fixture.create(NAMESPACE, manifest.clone()).await;
+        let name = created.name_any();
+        if let Some(status) = manifest.get("status") {
+            let patch = format!(
+                "kubectl --namespace {NAMESPACE} patch {kind} {name} --subresource=status \
+                 --type=merge --patch '{status}'",
+                kind = manifest["kind"],
+                status = json!({"status": status}),
+            );
+            shell.run("setup", &patch).await;
+        }
         if name == "under-way" {
-            fixture
-                .create("default", old_job(&created.uid().unwrap()))
-                .await;
+            let job = old_job(&created.uid().unwrap());
+            fixture.create(NAMESPACE, job).await;
         }
     }
-    let upgrade = json!({
-        "apiVersion": "operator.kairos.io/v1alpha1", "kind": "NodeOpUpgrade",
-        "metadata": {"name": "up"},
-        "spec": {"image": "quay.io/kairos/opensuse:v3.6.0"},
-    });
-    fixture.create("default", upgrade).await;
-    let api: Api<NodeOpUpgrade> = Api::namespaced(fixture.client.clone(), "default");
-    let status = json!({"status": {"phase": "Completed", "nodeOpName": "up"}});
-    api.patch_status("up", &PatchParams::default(), &Patch::Merge(status))
-        .await
-        .unwrap();
-    let artifact = json!({
-        "apiVersion": "build.kairos.io/v1alpha2", "kind": "OSArtifact",
-        "metadata": {"name": "built"},
-        "spec": {"image": {"ref": "quay.io/kairos/hadron:v1"}, "artifacts": {"iso": true}},
-    });
-    fixture.create("default", artifact).await;
-    let api: Api<OSArtifact> = Api::namespaced(fixture.client.clone(), "default");
-    let status = json!({"status": {"phase": "Ready"}});
-    api.patch_status("built", &PatchParams::default(), &Patch::Merge(status))
-        .await
-        .unwrap();
+    // A failed operation has left this cordon.
+    shell.run("setup", "kubectl cordon simulated-0").await;
 }
 
 /// Returns a Job as the Go operator creates it.
@@ -327,7 +313,7 @@ fn old_job(owner: &str) -> Value {
 
 /// Checks that each Lease gets a holder, and that the controllers give old NodeOps a result instead
 /// of running them.
-async fn taken_over(fixture: &Fixture) {
+async fn taken_over(fixture: &Fixture, shell: &Shell) {
     let leases: Api<Lease> = Api::namespaced(fixture.client.clone(), NAMESPACE);
     eventually("each Lease has a holder", async || {
         let listed = leases.list(&ListParams::default()).await.unwrap();
@@ -356,16 +342,26 @@ async fn taken_over(fixture: &Fixture) {
             .name("ce9721c3.kairos.io");
         assert!(reads.count() > 0, "{name}");
     }
-    let api: Api<NodeOp> = Api::namespaced(fixture.client.clone(), "default");
-    for (name, phase) in [("done", Phase::Completed), ("under-way", Phase::Failed)] {
-        eventually("the Go operator's NodeOp is adopted", async || {
-            let status = api.get(name).await.unwrap().status.unwrap();
-            let adopted = status
-                .conditions
-                .iter()
-                .any(|condition| condition.reason == "Adopted");
-            (status.phase == Some(phase) && adopted).then_some(())
-        })
-        .await;
-    }
+    let results = "kubectl get --namespace kairos-operator nodeops,nodeopupgrades,osartifacts \
+        -o 'jsonpath={range .items[*]}{.metadata.name} {.status.phase} \
+        {.status.conditions[?(@.type==\"Ready\")].reason}, {end}'";
+    let expected = "continues Failed Adopted, done Completed Adopted, rebooting Failed Adopted, \
+        under-way Failed Adopted, no-system Failed InvalidSpec, three-at-once Completed Completed, \
+        up Completed Completed, built Ready Adopted,";
+    let mut found = String::new();
+    wait::until(async || {
+        found = shell.run("check", results).await;
+        found.trim() == expected
+    })
+    .await;
+    assert_eq!(found.trim(), expected);
+    assert_eq!(jobs(fixture).await, ["old-job"]);
+    let fields = "kubectl get --namespace kairos-operator nodeop/done nodeopupgrade/up \
+        osartifact/built -o 'jsonpath={.items[*].spec.jobTTLSecondsAfterFinished} \
+        {.items[*].spec.tolerations[*].key} {.items[*].spec.artifacts.disk.stateSlots}'";
+    assert_eq!(shell.run("check", fields).await.trim(), "0 604800 pool 2");
+    // The chart takes a namespace with the Go operator's marks for one that Helm would delete.
+    let update = "helm upgrade kairos-operator \"$CHART\" --namespace kairos-operator \
+                  --reset-then-reuse-values --dry-run=server";
+    shell.run("check", update).await;
 }

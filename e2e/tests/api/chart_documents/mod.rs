@@ -1,5 +1,6 @@
 //! Runs every command and applies every manifest in the documentation as written.
 
+mod changelog;
 mod gitops;
 mod migration;
 mod pages;

@@ -193,13 +193,28 @@ fn own_placement_replaces_control_plane() {
     }
 }
 
-#[test]
-fn documented_patch_drops_control_plane() {
+/// Returns the manifests of the documented overlay with the patch that contains this text.
+fn with_documented_patch(text: &str) -> String {
     let directory = documented_overlay("example.com", "v2");
     let overlay = directory.path().join("overlay");
     let path = overlay.join("kustomization.yaml");
-    let patched = fs::read_to_string(&path).unwrap() + "\n" + &guide_block("patches:");
+    let patched = fs::read_to_string(&path).unwrap() + "\n" + &guide_block(text);
     fs::write(path, patched).unwrap();
-    let manifests = build(overlay.to_str().unwrap());
+    build(overlay.to_str().unwrap())
+}
+
+#[test]
+fn documented_patch_drops_control_plane() {
+    let manifests = with_documented_patch("op: remove");
     assert_eq!(node_affinities(&manifests), vec![Value::Null; 4]);
+}
+
+#[test]
+fn documented_patch_tolerates_own_taint() {
+    let own = json!({"key": "example.com/dedicated", "operator": "Exists"});
+    let tolerates: Vec<bool> = pod_specs(&with_documented_patch("/tolerations/-"))
+        .into_values()
+        .map(|pod| pod["tolerations"].as_array().unwrap().contains(&own))
+        .collect();
+    assert_eq!(tolerates, [true; 4]);
 }

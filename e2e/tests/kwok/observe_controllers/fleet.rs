@@ -47,7 +47,9 @@ fn series(now: u64) -> String {
         );
         // This cluster has not received a commit that changes only the Kubernetes version.
         let kubernetes = if number == 5 { "v1.36.3" } else { "v1.37.2" };
-        let image = format!("hadron:standard-amd64-generic-{target}-k3s-{kubernetes}-k3s1");
+        // Automatic updates and Renovate add the digest.
+        let digest = if number % 2 == 0 { "@sha256:abab" } else { "" };
+        let image = format!("hadron:standard-amd64-generic-{target}-k3s-{kubernetes}-k3s1{digest}");
         add(
             "upgrade_info",
             &format!("name=\"kairos\",state=\"{state}\",target=\"{target}\",image=\"{image}\""),

@@ -1,4 +1,4 @@
-# The workloads and bindings of the Go operator, as its install.yaml and its controller create them.
+# The Deployment and the bindings of the Go operator, as its install.yaml and its controller create them.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -10,6 +10,7 @@ kind: Deployment
 metadata:
   name: operator-kairos-operator
   namespace: operator-system
+  labels: {of: go-operator}
 spec:
   selector:
     matchLabels: {app.kubernetes.io/name: kairos-operator}
@@ -19,23 +20,7 @@ spec:
     spec:
       containers:
       - name: manager
-        image: quay.io/kairos/operator:v0.3.0
----
-apiVersion: apps/v1
-kind: DaemonSet
-metadata:
-  name: kairos-node-labeler
-  namespace: operator-system
-spec:
-  selector:
-    matchLabels: {app: kairos-node-labeler}
-  template:
-    metadata:
-      labels: {app: kairos-node-labeler}
-    spec:
-      containers:
-      - name: node-labeler
-        image: quay.io/kairos/operator-node-labeler:v0.3.0
+        image: quay.io/kairos/operator:v0.5.1
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

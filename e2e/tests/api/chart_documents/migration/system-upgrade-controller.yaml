@@ -1,4 +1,4 @@
-# Stands in for system-upgrade-controller v0.20.1. It is based on a description of its
+# Stands in for system-upgrade-controller v0.21.1. It is based on a description of its
 # manifests, and has only the fields of a Plan that our page names.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -70,7 +70,7 @@ spec:
       serviceAccountName: system-upgrade
       containers:
       - name: system-upgrade-controller
-        image: rancher/system-upgrade-controller:v0.20.1
+        image: rancher/system-upgrade-controller:v0.21.1
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

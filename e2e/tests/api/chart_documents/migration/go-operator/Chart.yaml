@@ -1,5 +1,5 @@
-# Stands in for the chart of the Go operator, v0.3.0. Based on a description of that chart.
+# Stands in for the chart of the Go operator v0.5.1, with the names and labels of its objects.
 apiVersion: v2
 name: kairos-operator
-version: 0.3.0
-appVersion: v0.3.0
+version: 0.5.1
+appVersion: v0.5.1

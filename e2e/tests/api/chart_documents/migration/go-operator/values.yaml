@@ -1,2 +1,3 @@
 namespace:
-  create: true
+  # The default was true up to v0.4.0.
+  create: false

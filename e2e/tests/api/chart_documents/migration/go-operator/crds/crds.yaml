@@ -1,4 +1,4 @@
-# The fields and defaults of NodeOps and NodeOpUpgrades in v0.3.0 of the Go operator. Everything
+# The fields and defaults of NodeOps and NodeOpUpgrades in v0.5.1 of the Go operator. Everything
 # else is accepted.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -38,6 +38,7 @@ spec:
               hostMountPath: {type: string, default: /host}
               image: {type: string}
               imagePullSecrets: &any-list {type: array, items: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+              jobTTLSecondsAfterFinished: {type: integer}
               nodeSelector: &any {type: object, x-kubernetes-preserve-unknown-fields: true}
               preflight: *any
               preflightResources: *any
@@ -45,6 +46,7 @@ spec:
               rebootResources: *any
               resources: *any
               stopOnFailure: {type: boolean, default: false}
+              tolerations: *any-list
               uncordonOnFailure: {type: boolean, default: false}
 ---
 apiVersion: apiextensions.k8s.io/v1
@@ -75,6 +77,7 @@ spec:
               force: {type: boolean}
               image: {type: string}
               imagePullSecrets: {type: array, items: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+              jobTTLSecondsAfterFinished: {type: integer}
               nodeSelector: &any {type: object, x-kubernetes-preserve-unknown-fields: true}
               preflightResources: *any
               rebootResources: *any
