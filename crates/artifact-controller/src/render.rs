@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
 
-use crate::worker::template;
+use crate::worker::prepare::template;
 
 /// Renders the template in the file `dockerfile` with the values in the YAML file `values`, and
 /// prints the result.

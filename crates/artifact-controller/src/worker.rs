@@ -1,39 +1,18 @@
 //! The worker: our binary inside the builder Pod. It has no ServiceAccount token and makes no
 //! network requests itself. It reads and writes files, runs the tools, and reports through its
 //! container's termination message.
+//!
+//! [`prepare`] writes what the tools read, [`tools`] runs them, `inspect` checks the system that
+//! they have built, and `output` delivers the files. The other modules serve all four.
 
-mod architecture;
-mod archive;
-mod auth;
-mod bootable;
-mod build_args;
-mod bundles;
-mod checksum;
-mod cloud_config;
-mod collect;
-mod command_errors;
-mod context;
-mod customize;
-mod disk;
-mod dockerfile;
-mod encode;
 mod fs;
-pub(crate) mod last_error;
-mod live_system;
-mod overlay;
-mod pack;
-mod prepare;
-mod process;
-mod redact;
+mod inspect;
+mod output;
+pub(crate) mod prepare;
 pub(crate) mod report;
-mod reuse;
 mod root;
-mod run;
 mod scratch;
-mod storage;
-mod system;
-pub(crate) mod template;
-mod trusted_boot;
+pub(crate) mod tools;
 
 use std::io;
 use std::path::Path;
@@ -47,13 +26,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::plan::paths;
 use crate::plan::step_name::StepName;
 use fs::{Layout, write};
-use last_error::last_error;
-
-use architecture::ExpectedArchitecture;
-use pack::Pack;
-use process::ToolError;
-use run::Run;
-pub(crate) use run::THEN;
+use inspect::architecture::ExpectedArchitecture;
+use output::collect;
+use output::pack::Pack;
+use prepare::{customize, overlay};
+use tools::last_error::last_error;
+use tools::process::ToolError;
+use tools::run::Run;
+pub(crate) use tools::run::THEN;
 
 /// Environment variable with the plan, for the first step. That step saves the plan for the others.
 pub(crate) const PLAN: &str = "KAIROS_BUILD_PLAN";

@@ -5,7 +5,7 @@ use strum::IntoStaticStr;
 use super::tools::command_line::Argv;
 
 /// An option, with its path if it takes one. Each variant is named after the field of `Run` in
-/// `worker/run.rs` that receives and documents it. A test there parses every variant.
+/// `worker/tools/run.rs` that receives and documents it. A test there parses every variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, IntoStaticStr)]
 #[cfg_attr(test, derive(strum::EnumCount))]
 #[strum(serialize_all = "kebab-case")]

@@ -54,7 +54,7 @@ impl Plan {
     }
 
     /// Returns the directory with the files that protect the live system of an ISO, if the ISO has
-    /// a cloud config. `worker/live_system.rs` writes them.
+    /// a cloud config. `worker/prepare/live_system.rs` writes them.
     pub(crate) fn live_overlay(&self) -> Option<&'static str> {
         let has_iso = self.files.iso || self.formats.contains(&Format::UkiIso);
         (has_iso && self.files.cloud_config_ref.is_some()).then_some(paths::LIVE_OVERLAY)

@@ -114,7 +114,7 @@ impl Plan {
     }
 
     /// Returns the step that may reuse the image of the previous build. Returns `None` if the image
-    /// is not an output. `worker/reuse.rs` explains the mechanism.
+    /// is not an output. `worker/tools/reuse.rs` explains the mechanism.
     pub(crate) fn reuses_image_in(&self) -> Option<StepName> {
         self.archive.is_some().then(|| self.first_build())
     }

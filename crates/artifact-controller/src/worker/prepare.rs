@@ -1,4 +1,14 @@
-//! The first step: writes everything that later steps read to the build directory.
+//! The first step: writes everything that later steps read to the build directory. `customize`
+//! and `overlay` prepare files in later steps, because they need the unpacked system.
+
+mod auth;
+pub(super) mod build_args;
+mod cloud_config;
+pub(super) mod customize;
+mod dockerfile;
+mod live_system;
+pub(super) mod overlay;
+pub(crate) mod template;
 
 use std::collections::BTreeMap;
 
@@ -6,14 +16,14 @@ use anyhow::{Result, anyhow, bail, ensure};
 use api_types::text::decode;
 use operator_runtime::names::short_hash;
 
-use super::dockerfile::Dockerfile;
 use super::fs::{Layout, create_directory, read_text, secret_files, set_mode, with_path, write};
-use super::redact::Redactor;
+use super::inspect::architecture;
 use super::report::suspicious;
-use super::{architecture, auth, build_args, cloud_config, template};
+use super::tools::redact::Redactor;
 use crate::plan::formats::Format;
 use crate::plan::steps::LOCAL_TAG;
 use crate::plan::{Form, Plan, Source, generated, paths};
+use dockerfile::Dockerfile;
 
 /// Replaces mksquashfs for AuroraBoot, which does not choose a compression. The default, gzip -9,
 /// takes most of the time of an ISO. Every kernel and boot loader reads gzip.

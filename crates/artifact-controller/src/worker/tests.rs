@@ -15,13 +15,13 @@ use std::os::unix::fs::symlink;
 
 use api_types::osartifact::OSArtifact;
 
-use super::collect::collect;
-use super::customize::customize;
 use super::fs::{create_directory, entries, set_mode};
+use super::inspect::system::is_kairos;
+use super::output::collect::collect;
+use super::prepare::customize::customize;
 use super::prepare::prepare;
 use super::report::BuildReport;
 use super::root::Root;
-use super::system::is_kairos;
 use super::*;
 use crate::plan::Plan;
 use crate::testing::{artifact, settings};

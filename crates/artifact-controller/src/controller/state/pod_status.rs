@@ -9,7 +9,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use operator_runtime::names::truncate;
 
-use crate::worker::last_error::last_error;
+use crate::worker::tools::last_error::last_error;
 
 /// Maximum length of a message from Kubernetes.
 const MAX_MESSAGE_BYTES: usize = 1024;

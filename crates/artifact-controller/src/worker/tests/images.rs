@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::worker::archive::Writer;
+use crate::worker::output::archive::Writer;
 
 /// Runs a script in the sandbox, and returns its output.
 pub(super) fn shell(sandbox: &Sandbox, script: &str) -> String {

@@ -1,6 +1,7 @@
 //! Tests that the content of Secrets stays out of the log.
 
 use super::*;
+use crate::worker::tools::{process, redact};
 
 #[test]
 fn secret_values_are_redacted_on_both_streams() {

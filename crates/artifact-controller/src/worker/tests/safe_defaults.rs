@@ -160,7 +160,7 @@ Error: building at STEP "--LOGIN ": Build error: Unknown instruction: Step{Origi
 
 #[test]
 fn default_disk_fits_its_first_boot() {
-    let table = crate::worker::disk::tests::table(&[("recovery", 100 * 2048)]);
+    let table = crate::worker::inspect::disk::tests::table(&[("recovery", 100 * 2048)]);
     for (size, expected) in [("", 2 << 30), (", diskSize: 1Gi", 17 << 10)] {
         let sandbox = Sandbox::new(&[]);
         sandbox.write("/build/scratch/disk/kairos-x.raw", &table);

@@ -6,19 +6,19 @@ use std::process::{ChildStdout, Stdio};
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use super::architecture;
 use super::archive::Writer;
 use super::checksum::Checksum;
-use super::fs::{Layout, with_path};
-use super::process::{command, not_started};
-use super::reuse::layer_mtime;
 use crate::plan::tools::command_line::Argv;
 use crate::plan::tools::tar;
 use crate::plan::{Plan, paths};
+use crate::worker::fs::{Layout, with_path};
+use crate::worker::inspect::architecture;
+use crate::worker::tools::process::{command, not_started};
+use crate::worker::tools::reuse::layer_mtime;
 
 /// Name and architecture of the image.
 #[derive(Debug, Args)]
-pub(super) struct Pack {
+pub(crate) struct Pack {
     /// The architecture of the image. Default: the architecture of this machine.
     #[arg(long)]
     arch: Option<String>,
@@ -29,7 +29,7 @@ pub(super) struct Pack {
 impl Pack {
     /// Creates [`paths::PACKED_ARCHIVE`]. A built image keeps its layers and settings, and gets the
     /// changes as another layer. An image that was only unpacked becomes a single layer.
-    pub(super) fn run(self, layout: &Layout, plan: &Plan) -> Result<()> {
+    pub(crate) fn run(self, layout: &Layout, plan: &Plan) -> Result<()> {
         let target = layout.path(paths::PACKED_ARCHIVE);
         let path = |path| layout.path(path).to_string_lossy().into_owned();
         let root = path(paths::ROOT);

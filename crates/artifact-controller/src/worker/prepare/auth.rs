@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use serde_json::{Map, Value, json};
 
-use super::fs::{read_text, with_path};
+use crate::worker::fs::{read_text, with_path};
 
 /// The only key under which AuroraBoot finds credentials for Docker Hub. buildah accepts it too.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
@@ -13,7 +13,7 @@ const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 /// Merges the Secrets below `directory` into `target`. Each has a directory of its own, and the
 /// first one with an entry for a registry wins. Returns the names of Secrets that are missing or
 /// empty.
-pub(super) fn merge(directory: &Path, secrets: &[String], target: &Path) -> Result<Vec<String>> {
+pub(crate) fn merge(directory: &Path, secrets: &[String], target: &Path) -> Result<Vec<String>> {
     let mut merged = Map::new();
     let mut missing = Vec::new();
     for (index, name) in secrets.iter().enumerate() {

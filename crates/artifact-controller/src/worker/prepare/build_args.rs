@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::dockerfile::Dockerfile;
-use super::report::{list_names, suspicious};
 use crate::plan::{Form, Plan, Source, generated};
+use crate::worker::report::{list_names, suspicious};
 
 /// Maximum number of names to collect, which is more than a message can show.
 const MAX_NAMES: usize = 100;
@@ -13,14 +13,14 @@ const PLATFORM_ARGS: [&str; 4] = ["PLATFORM", "OS", "ARCH", "VARIANT"];
 
 /// The build arguments of which buildah has warned. It reports them only in its log.
 #[derive(Debug, Default)]
-pub(super) struct Reported {
+pub(crate) struct Reported {
     missing: BTreeSet<String>,
     unused: BTreeSet<String>,
 }
 
 impl Reported {
     /// Reads a line of the log.
-    pub(super) fn read(&mut self, line: &str) {
+    pub(crate) fn read(&mut self, line: &str) {
         let between = |start, end| Some(line.split_once(start)?.1.split_once(end)?.0);
         if let Some(name) = between(r#"level=warning msg="missing \""#, r#"\" build argument"#)
             && self.missing.len() < MAX_NAMES
@@ -37,7 +37,7 @@ impl Reported {
     }
 
     /// Returns the warnings as lines of a termination message.
-    pub(super) fn warnings(mut self, plan: &Plan) -> String {
+    pub(crate) fn warnings(mut self, plan: &Plan) -> String {
         self.missing.retain(|name| !is_option(plan, name));
         let missing = missing_args_warning(plan, &self.missing);
         let unused = list_names(&self.unused).map(|names| {
@@ -62,7 +62,7 @@ fn missing_args_warning(plan: &Plan, missing: &BTreeSet<String>) -> Option<Strin
 
 /// Returns a warning if an `ARG` before the first `FROM` has no value. buildah does not warn of
 /// these, and fails with "invalid reference format" if a `FROM` needs one.
-pub(super) fn global_args_warning(plan: &Plan, dockerfile: &Dockerfile<'_>) -> Option<String> {
+pub(crate) fn global_args_warning(plan: &Plan, dockerfile: &Dockerfile<'_>) -> Option<String> {
     let missing = dockerfile
         .global_args_without_value()
         .filter(|name| !is_predefined(name) && plan.build_args().all(|(given, _)| given != name))
@@ -80,7 +80,7 @@ fn is_predefined(name: &str) -> bool {
 
 /// Returns a warning if build arguments are named like fields of `buildOptions`. Kairos' own
 /// Dockerfile passes such arguments to kairos-init, but the generated one does not.
-pub(super) fn ignored_args_warning(plan: &Plan) -> Option<String> {
+pub(crate) fn ignored_args_warning(plan: &Plan) -> Option<String> {
     let names = list_names(
         plan.build_args()
             .map(|(name, _)| name)

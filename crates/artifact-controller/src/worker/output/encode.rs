@@ -9,8 +9,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 use super::checksum::Checksum;
-use super::fs::with_path;
 use crate::plan::formats::Encoding;
+use crate::worker::fs::with_path;
 
 mod qcow2;
 
@@ -23,7 +23,7 @@ const MEBIBYTE: u64 = 1 << 20;
 const GIBIBYTE: u64 = 1 << 30;
 
 /// Copies a file in this encoding. Returns the size and the SHA-256 of the copy.
-pub(super) fn copy_file(
+pub(crate) fn copy_file(
     source: &Path,
     target: &Path,
     encoding: Encoding,

@@ -19,19 +19,19 @@ const ENCODINGS: [fn(&str) -> String; 5] =
 
 /// Filters text for secret values and for the lines of a secret file.
 #[derive(Debug, Default)]
-pub(super) struct Redactor {
+pub(crate) struct Redactor {
     /// The name of the value, for each text to replace.
     names: BTreeMap<String, String>,
     /// The lines of secret files, trimmed.
     secret_lines: Vec<String>,
     /// Whether the error of a step may quote an instruction.
-    pub(super) instruction: Instruction,
+    pub(crate) instruction: Instruction,
 }
 
 impl Redactor {
     /// Adds a value that is replaced by its name. Output is filtered line by line, so each line of
     /// the value is matched separately.
-    pub(super) fn add_value(&mut self, name: &str, value: &str) {
+    pub(crate) fn add_value(&mut self, name: &str, value: &str) {
         // buildah drops the backslash that continues a line.
         let lines = value
             .lines()
@@ -45,7 +45,7 @@ impl Redactor {
     }
 
     /// Adds a file. Output lines that quote one of its lines are omitted.
-    pub(super) fn add_file(&mut self, content: &str) {
+    pub(crate) fn add_file(&mut self, content: &str) {
         self.secret_lines.extend(
             content
                 .lines()
@@ -56,7 +56,7 @@ impl Redactor {
     }
 
     /// Returns a line of output with the values replaced, or `None` if it quotes a secret file.
-    pub(super) fn filter_line(&self, line: &str) -> Option<String> {
+    pub(crate) fn filter_line(&self, line: &str) -> Option<String> {
         let is_quoted = |secret: &String| {
             line.trim() == secret
                 || secret.len() >= MIN_QUOTED_LINE_BYTES && line.contains(secret.as_str())
@@ -65,7 +65,7 @@ impl Redactor {
     }
 
     /// Replaces each value by its name. Values that overlap are replaced together.
-    pub(super) fn redact(&self, text: &str) -> String {
+    pub(crate) fn redact(&self, text: &str) -> String {
         let mut matches = Vec::new();
         for (secret, name) in &self.names {
             matches.extend(

@@ -11,20 +11,22 @@ use clap::Args;
 use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
 use rustix::process::{Resource, getrlimit};
 
-use super::customize::copy_tree;
-use super::fs::{
-    Layout, clear_directory, create_directory, remove, secret_files, volume_content, with_path,
-};
 use super::last_error::Instruction;
 use super::process::{ToolError, run_filtered};
 use super::redact::Redactor;
-use super::report::{suspicious, warning_line};
-use super::root::Root;
+use super::reuse;
 use super::storage::with_usable_driver;
-use super::system::is_kairos;
-use super::{bootable, build_args, bundles, overlay, reuse, trusted_boot};
 use crate::plan::tools::buildah::{DEFAULT_LIMIT, FILE_LIMIT, PROCESS_LIMIT};
 use crate::plan::{Form, Plan, paths};
+use crate::worker::fs::{
+    Layout, clear_directory, create_directory, remove, secret_files, volume_content, with_path,
+};
+use crate::worker::inspect::system::is_kairos;
+use crate::worker::inspect::{bootable, bundles, trusted_boot};
+use crate::worker::prepare::customize::copy_tree;
+use crate::worker::prepare::{build_args, overlay};
+use crate::worker::report::{suspicious, warning_line};
+use crate::worker::root::Root;
 
 /// Separates one command from the next. No argument can equal it, because no value starts with `-`.
 pub(crate) const THEN: &str = "--then";
@@ -47,7 +49,7 @@ const REUSED: &str = "The image of the previous build was reused, because its Do
 #[derive(Debug, Args)]
 #[cfg_attr(test, derive(PartialEq))]
 #[expect(clippy::struct_excessive_bools, reason = "command-line switches")]
-pub(super) struct Run {
+pub(crate) struct Run {
     /// Do nothing if the root file system is already a Kairos system.
     #[arg(long)]
     unless_kairos: bool,
@@ -98,13 +100,13 @@ pub(super) struct Run {
 
 impl Run {
     /// Returns `true` if no other step follows.
-    pub(super) fn is_last(&self) -> bool {
+    pub(crate) fn is_last(&self) -> bool {
         self.finish_with.is_some()
     }
 
     /// Runs the commands until one fails, and writes their redacted output to `log`. Returns the
     /// termination message.
-    pub(super) fn run(self, layout: &Layout, log: &mut impl Write) -> Result<String> {
+    pub(crate) fn run(self, layout: &Layout, log: &mut impl Write) -> Result<String> {
         let plan = layout.plan()?;
         let mut message = String::new();
         if let Some(reason) = self.reason_to_skip(layout)? {

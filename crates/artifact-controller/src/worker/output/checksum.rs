@@ -7,18 +7,18 @@ use ring::digest::{Context, SHA256};
 
 /// The SHA-256 of the bytes so far.
 #[derive(Clone)]
-pub(super) struct Checksum(Context);
+pub(crate) struct Checksum(Context);
 
 impl Checksum {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Context::new(&SHA256))
     }
 
-    pub(super) fn update(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    pub(super) fn finalize(self) -> [u8; 32] {
+    pub(crate) fn finalize(self) -> [u8; 32] {
         let mut sum = [0; 32];
         sum.copy_from_slice(self.0.finish().as_ref());
         sum

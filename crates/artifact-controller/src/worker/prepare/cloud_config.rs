@@ -5,9 +5,9 @@ use anyhow::{Result, anyhow, ensure};
 use kairos_host::cloud_config::{parse, with_header};
 use serde_json::Value;
 
-use super::fs::{Layout, read_text, set_mode, write};
 use crate::plan::tools::auroraboot::escape_template;
 use crate::plan::{Plan, paths};
+use crate::worker::fs::{Layout, read_text, set_mode, write};
 
 /// The cloud config of a disk whose spec has none. The first boot needs a user in the group
 /// `admin`. User data can give that user an SSH key or a password.
@@ -20,7 +20,7 @@ stages:
 ";
 
 /// Writes the cloud config for the later steps, if they need one. Returns warnings about it.
-pub(super) fn prepare(layout: &Layout, plan: &Plan) -> Result<Vec<&'static str>> {
+pub(crate) fn prepare(layout: &Layout, plan: &Plan) -> Result<Vec<&'static str>> {
     let text = if plan.files.cloud_config_ref.is_some() {
         let directory = layout.path(paths::CLOUD_CONFIG_SECRET);
         read_text(&directory.join("cloud-config.yaml"), "the cloud config")?
@@ -69,12 +69,12 @@ fn warnings(config: &Value, is_signed: bool) -> Vec<&'static str> {
 }
 
 /// Returns the steps of all stages.
-pub(super) fn steps(config: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn steps(config: &Value) -> impl Iterator<Item = &Value> {
     items(&config["stages"]).flat_map(items)
 }
 
 /// Returns the users in `users` and in the steps, with their names.
-pub(super) fn users(config: &Value) -> impl Iterator<Item = (&str, &Value)> {
+pub(crate) fn users(config: &Value) -> impl Iterator<Item = (&str, &Value)> {
     let in_steps = steps(config)
         .filter_map(|step| step["users"].as_object())
         .flatten()
@@ -84,14 +84,14 @@ pub(super) fn users(config: &Value) -> impl Iterator<Item = (&str, &Value)> {
         .chain(in_steps)
 }
 
-pub(super) fn is_admin(user: &Value) -> bool {
+pub(crate) fn is_admin(user: &Value) -> bool {
     items(&user["groups"])
         .chain([&user["primary_group"]])
         .any(|group| group == "admin")
 }
 
 /// Returns the items of a list, or the values of a map.
-pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn items(value: &Value) -> impl Iterator<Item = &Value> {
     let map_values = value.as_object().into_iter().flat_map(|map| map.values());
     value.as_array().into_iter().flatten().chain(map_values)
 }

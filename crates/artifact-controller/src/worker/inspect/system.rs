@@ -7,8 +7,8 @@ use std::path::{Component, Path, PathBuf};
 
 use kairos_host::release::{KAIROS_RELEASE, OS_RELEASE, Release};
 
-use super::archive::read_layers;
-use super::root::Root;
+use crate::worker::output::archive::read_layers;
+use crate::worker::root::Root;
 
 /// In a layer, the prefix of a name that deletes a file of the layers below.
 const WHITEOUT: &str = ".wh.";
@@ -21,7 +21,7 @@ const MAX_RELEASE_BYTES: u64 = 64 << 10;
 const MAX_SYMLINKS: usize = 40;
 
 /// The files of a system. Paths are relative to its root, and symlinks are followed within it.
-pub(super) trait System {
+pub(crate) trait System {
     /// Returns `true` if the path exists, and is not a dangling symlink.
     fn exists(&self, path: &str) -> bool;
 
@@ -41,7 +41,7 @@ pub(super) trait System {
 
 /// Returns `true` if a root file system is a Kairos system. A release file that cannot be read is
 /// an error, because the image would otherwise be converted again.
-pub(super) fn is_kairos(path: &Path) -> io::Result<bool> {
+pub(crate) fn is_kairos(path: &Path) -> io::Result<bool> {
     let root = Root::open(path)?;
     root.read(KAIROS_RELEASE)?;
     Ok(root.is_kairos() || root.read(OS_RELEASE).map(|_| false)?)
@@ -69,7 +69,7 @@ impl System for Root {
 /// The paths in an image, after all of its layers are applied. Paths compare by their components,
 /// so the content of a directory directly follows the directory.
 #[derive(Default)]
-pub(super) struct Listing(BTreeMap<PathBuf, Entry>);
+pub(crate) struct Listing(BTreeMap<PathBuf, Entry>);
 
 enum Entry {
     Directory,
@@ -80,7 +80,7 @@ enum Entry {
 
 impl Listing {
     /// Lists the image that buildah has built, without the layers that the worker has added.
-    pub(super) fn from_archive(archive: &Path) -> io::Result<Self> {
+    pub(crate) fn from_archive(archive: &Path) -> io::Result<Self> {
         let mut listing = Self::default();
         read_layers(archive, |layer| listing.apply(layer))?;
         Ok(listing)

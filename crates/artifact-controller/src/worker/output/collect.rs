@@ -12,11 +12,14 @@ use operator_runtime::names::short_hash;
 use sha2::{Digest as _, Sha256};
 
 use super::encode::copy_file;
-use super::fs::{Layout, clear_directory, create_directory, entries, remove, with_path, write};
-use super::report::{BuildReport, FileDigest};
-use super::{disk, reuse};
 use crate::plan::formats::{Encoding, OutputFile, PlannedFile};
 use crate::plan::{Plan, paths};
+use crate::worker::fs::{
+    Layout, clear_directory, create_directory, entries, remove, with_path, write,
+};
+use crate::worker::inspect::disk;
+use crate::worker::report::{BuildReport, FileDigest};
+use crate::worker::tools::reuse;
 
 /// Files with this suffix get a checksum file.
 const WITH_CHECKSUM: &str = ".iso";
@@ -26,7 +29,7 @@ const PUBLIC: &str = ".public";
 /// Copies all files to a hidden staging directory, then moves them out, then removes files of the
 /// previous build that this build does not have. Returns the report. Other `OSArtifact`s may use
 /// the same volume.
-pub(super) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
+pub(crate) fn collect(layout: &Layout, plan: &Plan) -> Result<String> {
     let volume = layout.path(paths::ARTIFACTS);
     let staging = volume.join(format!(".kairos-build-{}", short_hash(&[&plan.artifact])));
     remove(&staging)?;

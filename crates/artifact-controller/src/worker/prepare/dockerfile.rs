@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 const WITH_HERE_DOCUMENTS: [&str; 4] = ["RUN", "COPY", "ADD", "ONBUILD"];
 
 /// A Dockerfile.
-pub(super) struct Dockerfile<'a> {
+pub(crate) struct Dockerfile<'a> {
     lines: Vec<&'a str>,
     /// The character that continues a line.
     escape: char,
@@ -18,7 +18,7 @@ pub(super) struct Dockerfile<'a> {
 }
 
 impl<'a> Dockerfile<'a> {
-    pub(super) fn parse(text: &'a str) -> Self {
+    pub(crate) fn parse(text: &'a str) -> Self {
         let lines: Vec<&str> = text.lines().collect();
         let escape = escape_character(&lines);
         let last_index: BTreeMap<&str, usize> =
@@ -58,12 +58,12 @@ impl<'a> Dockerfile<'a> {
     }
 
     /// Returns `true` if there is a `FROM`.
-    pub(super) fn has_from(&self) -> bool {
+    pub(crate) fn has_from(&self) -> bool {
         self.first_from().is_some()
     }
 
     /// Returns `true` if the first `FROM` has no image.
-    pub(super) fn has_empty_from(&self) -> bool {
+    pub(crate) fn has_empty_from(&self) -> bool {
         self.first_from()
             .is_some_and(|mut words| words.all(|word| word.starts_with("--")))
     }
@@ -75,7 +75,7 @@ impl<'a> Dockerfile<'a> {
     }
 
     /// Returns the names of the `ARG`s before the first `FROM` that have no default value.
-    pub(super) fn global_args_without_value(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn global_args_without_value(&self) -> impl Iterator<Item = &str> {
         self.instructions
             .iter()
             .take_while(|instruction| arguments(instruction, "FROM").is_none())
@@ -85,7 +85,7 @@ impl<'a> Dockerfile<'a> {
     }
 
     /// Returns the text in a form that other instructions can follow.
-    pub(super) fn closed(&self) -> String {
+    pub(crate) fn closed(&self) -> String {
         let Some(index) = self.open_line else {
             return self.lines.join("\n");
         };
@@ -93,7 +93,7 @@ impl<'a> Dockerfile<'a> {
     }
 
     /// Returns the directive that a Dockerfile with these instructions needs as its first line.
-    pub(super) fn directive(&self) -> &'static str {
+    pub(crate) fn directive(&self) -> &'static str {
         if self.escape == '`' {
             "# escape=`\n"
         } else {

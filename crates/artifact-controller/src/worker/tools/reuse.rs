@@ -38,16 +38,16 @@ use operator_runtime::names::is_image_reference;
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use serde::{Deserialize, Serialize};
 
-use super::archive::Writer;
 use super::context;
-use super::fs::{Layout, remove, volume_content, with_path, write};
 use super::process::capture_stdout;
 use super::redact::Redactor;
 use super::storage::with_usable_driver;
-use super::system::{Listing, System as _};
 use crate::plan::steps::LOCAL_TAG;
 use crate::plan::tools::buildah;
 use crate::plan::{Plan, paths};
+use crate::worker::fs::{Layout, remove, volume_content, with_path, write};
+use crate::worker::inspect::system::{Listing, System as _};
+use crate::worker::output::archive::Writer;
 
 /// Extended attribute of an image archive: its [`Origin`] as JSON.
 const ORIGIN: &str = "user.kairos.origin";
@@ -95,7 +95,7 @@ struct StoredImage {
 /// Records the origin of the image that was just built. The base images come from buildah's storage
 /// and not from the Dockerfile, so they include the images of `COPY --from` and images named by a
 /// build argument.
-pub(super) fn record_origin(
+pub(crate) fn record_origin(
     layout: &Layout,
     plan: &Plan,
     warnings: &str,
@@ -139,7 +139,7 @@ pub(super) fn record_origin(
 /// Unchanged content keeps its time, because a new digest makes an upgrade reboot every node. New
 /// content needs a new time: Kairos updates persistent directories such as /etc/systemd with
 /// `rsync --update`, which skips a file that is older than the node's.
-pub(super) fn layer_mtime(layout: &Layout, content: String) -> Result<u64> {
+pub(crate) fn layer_mtime(layout: &Layout, content: String) -> Result<u64> {
     let now = UNIX_EPOCH.elapsed()?.as_secs();
     let Ok(mut origin) = layout.read_json::<Origin>(paths::IMAGE_ORIGIN) else {
         return Ok(now);
@@ -159,7 +159,7 @@ pub(super) fn layer_mtime(layout: &Layout, content: String) -> Result<u64> {
 
 /// Stores the recorded origin on a finished archive. Errors are ignored, because some file systems
 /// have no extended attributes. On such a file system, images are never reused.
-pub(super) fn attach_origin(layout: &Layout, archive: &Path) {
+pub(crate) fn attach_origin(layout: &Layout, archive: &Path) {
     if let Ok(origin) = std::fs::read(layout.path(paths::IMAGE_ORIGIN)) {
         setxattr(archive, ORIGIN, &origin, XattrFlags::empty()).ok();
     }
@@ -167,7 +167,7 @@ pub(super) fn attach_origin(layout: &Layout, archive: &Path) {
 
 /// Writes the previous build's image to `target`, without the layers that were added to it.
 /// Returns the warnings of that build. An error only says why the image has to be built.
-pub(super) fn restore(
+pub(crate) fn restore(
     layout: &Layout,
     plan: &Plan,
     target: &Path,

@@ -9,17 +9,17 @@
 use anyhow::Result;
 use kairos_host::release::{KAIROS_RELEASE, Release};
 
-use super::fs::{Layout, with_path};
-use super::root::Root;
 use super::system::{Listing, System};
 use crate::plan::{Plan, paths};
+use crate::worker::fs::{Layout, with_path};
+use crate::worker::root::Root;
 
 /// A warning lists at most this many versions or programs.
 const MAX_LISTED: usize = 2;
 
 /// Returns the warning about the most serious problem of the built system, if it has one. There is
 /// only one, because the termination message has little room.
-pub(super) fn warning(layout: &Layout, plan: &Plan) -> Result<Option<String>> {
+pub(crate) fn warning(layout: &Layout, plan: &Plan) -> Result<Option<String>> {
     if !plan.needs_root()
         && let Some(archive) = layout.built_archive()
     {

@@ -19,16 +19,16 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 /// A tool has failed.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub(super) struct ToolError {
+pub(crate) struct ToolError {
     /// The tool's last error, or how it exited.
-    pub(super) message: String,
+    pub(crate) message: String,
     /// The exit code for the container.
-    pub(super) exit_code: u8,
+    pub(crate) exit_code: u8,
 }
 
 /// Runs a tool, and writes its stdout and stderr to `log`, redacted. `inspect` sees the same lines.
 /// If the tool fails, the error is a [`ToolError`] with its last error.
-pub(super) fn run_filtered<S: AsRef<OsStr>>(
+pub(crate) fn run_filtered<S: AsRef<OsStr>>(
     argv: &[S],
     redactor: &Redactor,
     log: &mut impl Write,
@@ -56,7 +56,7 @@ pub(super) fn run_filtered<S: AsRef<OsStr>>(
 
 /// Runs a tool that prints little, and returns its stdout instead of logging it. Its stderr goes to
 /// `log`, redacted.
-pub(super) fn capture_stdout<S: AsRef<OsStr>>(
+pub(crate) fn capture_stdout<S: AsRef<OsStr>>(
     argv: &[S],
     redactor: &Redactor,
     log: &mut impl Write,
@@ -88,7 +88,7 @@ fn forward(
 }
 
 /// Returns the command for a tool. Our own executables come first in its `PATH`.
-pub(super) fn command<S: AsRef<OsStr>>(argv: &[S]) -> Command {
+pub(crate) fn command<S: AsRef<OsStr>>(argv: &[S]) -> Command {
     let mut argv = argv.iter();
     let program = argv.next().map_or(OsStr::new(""), AsRef::as_ref);
     let mut path = OsString::from(paths::BIN);
@@ -125,7 +125,7 @@ fn check_status<S: AsRef<OsStr>>(
 }
 
 /// Returns the error for a tool that could not be started.
-pub(super) fn not_started<S: AsRef<OsStr>>(argv: &[S], error: &io::Error) -> anyhow::Error {
+pub(crate) fn not_started<S: AsRef<OsStr>>(argv: &[S], error: &io::Error) -> anyhow::Error {
     let tool = name(argv);
     anyhow!("failed to start {tool}: {error}. Check that the image of this step contains it")
 }

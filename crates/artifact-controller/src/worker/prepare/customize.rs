@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use kairos_host::release::{KAIROS_RELEASE, OS_RELEASE};
 
-use super::fs::{Layout, volume_content, with_path, write};
-use super::root::Root;
 use crate::plan::{Plan, paths, release};
+use crate::worker::fs::{Layout, volume_content, with_path, write};
+use crate::worker::root::Root;
 
 /// Copies the bundles, then the overlay, and then sets the keys of `osRelease` and `kairosRelease`.
 /// Lists what has changed in [`paths::CHANGED_FILES`], so that the image can get the same files as
 /// a layer.
-pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
+pub(crate) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
     let path = layout.path(paths::ROOT);
     let root = with_path("open", &path, Root::open(&path))?;
     let mut written = Vec::new();
@@ -55,7 +55,7 @@ pub(super) fn customize(layout: &Layout, plan: &Plan) -> Result<()> {
 
 /// Copies everything in `source` to `target`, a directory of `root`. Returns where the copies are
 /// after symlinks to directories, such as `lib -> usr/lib`, were followed.
-pub(super) fn copy_tree(source: &Path, root: &Root, target: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn copy_tree(source: &Path, root: &Root, target: &Path) -> Result<Vec<PathBuf>> {
     let resolved = with_path("find", target, root.resolve(target))?;
     let mut copies = Vec::new();
     for entry in with_path("read", source, std::fs::read_dir(source))? {

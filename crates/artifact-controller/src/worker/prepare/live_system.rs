@@ -9,8 +9,8 @@ use kairos_host::cloud_config::parse;
 use serde_json::{Value, json};
 
 use super::cloud_config::{is_admin, items, steps, users};
-use super::fs::{Layout, read_text, set_mode, write};
 use crate::plan::{Plan, paths};
+use crate::worker::fs::{Layout, read_text, set_mode, write};
 
 /// It runs after Kairos' own files, which set the password, and before those that an image usually
 /// adds, whose names start with 90 or more.
@@ -25,7 +25,7 @@ const STOP_WEB_INSTALLER: &str = "mkdir -p /etc/kairos; grep -qs '^webui:' /etc/
 const USER: &str = "kairos";
 
 /// Writes [`paths::LIVE_OVERLAY`], if the build needs it.
-pub(super) fn write_overlay(layout: &Layout, plan: &Plan) -> Result<()> {
+pub(crate) fn write_overlay(layout: &Layout, plan: &Plan) -> Result<()> {
     let Some(overlay) = plan.live_overlay() else {
         return Ok(());
     };

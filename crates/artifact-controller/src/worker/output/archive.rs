@@ -79,7 +79,7 @@ impl Reader {
 }
 
 /// Passes each layer of [the built image](Reader::built_image) to `read`, the lowest first.
-pub(super) fn read_layers(
+pub(crate) fn read_layers(
     path: &Path,
     mut read: impl FnMut(&mut dyn Read) -> io::Result<()>,
 ) -> io::Result<()> {
@@ -91,7 +91,7 @@ pub(super) fn read_layers(
 }
 
 /// An archive under construction.
-pub(super) struct Writer {
+pub(crate) struct Writer {
     archive: tar::Builder<File>,
     /// The image to which layers are added, if there is one.
     built: Option<Manifest>,
@@ -101,7 +101,7 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Starts an image without layers.
-    pub(super) fn empty(target: &Path, architecture: &str) -> io::Result<Self> {
+    pub(crate) fn empty(target: &Path, architecture: &str) -> io::Result<Self> {
         Ok(Self {
             archive: tar::Builder::new(File::create(target)?),
             built: None,
@@ -114,7 +114,7 @@ impl Writer {
     }
 
     /// Starts with [the built image](Reader::built_image) of another archive.
-    pub(super) fn from_built_image(source: &Path, target: &Path) -> io::Result<Self> {
+    pub(crate) fn from_built_image(source: &Path, target: &Path) -> io::Result<Self> {
         let mut source = Reader::open(source)?;
         let built = source.built_image()?;
         let mut archive = tar::Builder::new(File::create(target)?);
@@ -137,7 +137,7 @@ impl Writer {
     /// Like [`Self::from_built_image`], but moves the archive instead of copying it. The archive is
     /// truncated after the image's content, so this fails unless the manifest comes after that
     /// content.
-    pub(super) fn take_built_image(source: &Path, target: &Path) -> io::Result<Self> {
+    pub(crate) fn take_built_image(source: &Path, target: &Path) -> io::Result<Self> {
         let mut reader = Reader::open(source)?;
         let built = reader.built_image()?;
         let config = reader.json(&built.config)?;
@@ -169,7 +169,7 @@ impl Writer {
     }
 
     /// Adds a tar archive as the topmost layer. The history of the image shows the description.
-    pub(super) fn add_layer(&mut self, layer: impl Read, description: &str) -> io::Result<()> {
+    pub(crate) fn add_layer(&mut self, layer: impl Read, description: &str) -> io::Result<()> {
         let name = format!("layer-{}.tar", self.added_layers.len());
         let hasher = Checksum::new();
         let mut layer = HashingReader { layer, hasher };
@@ -191,7 +191,7 @@ impl Writer {
     }
 
     /// Completes the image under this name. Without added layers, it keeps its ID.
-    pub(super) fn finish(mut self, name: &str) -> io::Result<()> {
+    pub(crate) fn finish(mut self, name: &str) -> io::Result<()> {
         let mut manifest = self.built.clone().unwrap_or_default();
         manifest.repo_tags = vec![name.to_owned()];
         if !self.added_layers.is_empty() {

@@ -12,12 +12,12 @@ use rustix::mount::{
     fsopen,
 };
 
-use super::fs::{Layout, remove};
 use crate::plan::paths;
 use crate::plan::tools::buildah::{OVERLAY, VFS};
+use crate::worker::fs::{Layout, remove};
 
 /// Returns the arguments, with vfs instead of overlay storage if that does not work here.
-pub(super) fn with_usable_driver(
+pub(crate) fn with_usable_driver(
     layout: &Layout,
     args: &[impl AsRef<OsStr>],
     log: &mut impl Write,

@@ -9,9 +9,9 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 
-use super::fs::Layout;
-use super::report::list_names;
 use crate::plan::{Plan, paths};
+use crate::worker::fs::Layout;
+use crate::worker::report::list_names;
 
 /// A bundle with one of these directories installs something, such as a unit that runs its script.
 const SYSTEM_DIRECTORIES: [&str; 10] = [
@@ -19,7 +19,7 @@ const SYSTEM_DIRECTORIES: [&str; 10] = [
 ];
 
 /// Fails if an unpacked bundle belongs in a cloud config.
-pub(super) fn check(layout: &Layout, plan: &Plan) -> Result<()> {
+pub(crate) fn check(layout: &Layout, plan: &Plan) -> Result<()> {
     let scripts = list_names(
         plan.bundles()
             .iter()

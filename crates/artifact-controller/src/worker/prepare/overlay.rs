@@ -7,11 +7,11 @@ use std::path::Path;
 use anyhow::Result;
 use api_types::text::decode;
 
-use super::fs::{Layout, create_directory, remove, with_path, write};
 use super::live_system;
-use super::report::suspicious;
-use super::root::Root;
 use crate::plan::{Plan, paths};
+use crate::worker::fs::{Layout, create_directory, remove, with_path, write};
+use crate::worker::report::suspicious;
+use crate::worker::root::Root;
 
 /// The file that replaces AuroraBoot's boot menu.
 const GRUB_CONFIG: &str = "boot/grub2/grub.cfg";
@@ -23,7 +23,7 @@ const INCLUDES: &str = "configfile source . blscfg";
 /// Writes [`paths::ISO_OVERLAY`] and the live system's overlay. A GRUB config with a boot entry
 /// replaces the menu, and that of the spec replaces one on the volume. Without an entry, GRUB would
 /// stop at its prompt, so such a config goes to [`paths::GRUB_SETTINGS`]. Returns the warnings.
-pub(super) fn iso(layout: &Layout, plan: &Plan) -> Result<String> {
+pub(crate) fn iso(layout: &Layout, plan: &Plan) -> Result<String> {
     live_system::write_overlay(layout, plan)?;
     let overlay = layout.path(paths::ISO_OVERLAY);
     copy_volume(layout, plan, &overlay)?;
@@ -57,7 +57,7 @@ pub(super) fn iso(layout: &Layout, plan: &Plan) -> Result<String> {
 }
 
 /// Returns a warning if the ISO is built, but our wrapper of xorriso has not found its menu.
-pub(super) fn unused_grub_settings(layout: &Layout) -> String {
+pub(crate) fn unused_grub_settings(layout: &Layout) -> String {
     if !layout.path(paths::GRUB_SETTINGS).exists() {
         return String::new();
     }
@@ -83,7 +83,7 @@ fn runs_any(config: &str, commands: &str) -> bool {
 }
 
 /// Writes [`paths::UKI_OVERLAY`] and the live system's overlay.
-pub(super) fn signed_iso(layout: &Layout, plan: &Plan) -> Result<()> {
+pub(crate) fn signed_iso(layout: &Layout, plan: &Plan) -> Result<()> {
     live_system::write_overlay(layout, plan)?;
     let overlay = layout.path(paths::UKI_OVERLAY);
     copy_volume(layout, plan, &overlay)?;

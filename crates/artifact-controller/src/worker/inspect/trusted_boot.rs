@@ -4,13 +4,13 @@
 use anyhow::{Result, bail};
 use kairos_host::release::{KAIROS_RELEASE, Release};
 
-use super::fs::{Layout, with_path};
-use super::root::Root;
 use crate::plan::paths;
+use crate::worker::fs::{Layout, with_path};
+use crate::worker::root::Root;
 
 /// Fails if the release file says that the system boots with GRUB. Returns a warning if it does not
 /// say, as in images from before kairos-init.
-pub(super) fn check(layout: &Layout) -> Result<Option<&'static str>> {
+pub(crate) fn check(layout: &Layout) -> Result<Option<&'static str>> {
     let path = layout.path(paths::ROOT);
     let text = Root::open(&path).and_then(|root| root.read(KAIROS_RELEASE));
     let text = with_path("read the release file of", &path, text)?.unwrap_or_default();

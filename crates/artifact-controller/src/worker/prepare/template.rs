@@ -12,7 +12,7 @@ use gotmpl::parse::{CommandNode, Expr, ListNode, Node, Parser, PipeNode, Pos, Te
 use gotmpl::{MissingKey, Template, TemplateError, Value};
 use operator_runtime::names::truncate;
 
-use super::report::list_names;
+use crate::worker::report::list_names;
 use budget::Budget;
 
 /// Maximum size of a template, as of a Secret.

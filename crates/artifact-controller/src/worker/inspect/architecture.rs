@@ -3,16 +3,16 @@
 use anyhow::{Result, bail};
 use clap::Args;
 
-use super::fs::{Layout, with_path};
-use super::root::Root;
 use crate::plan::paths;
+use crate::worker::fs::{Layout, with_path};
+use crate::worker::root::Root;
 
 /// Every system has at least one of these binaries.
 const BINARIES: [&str; 4] = ["bin/sh", "bin/busybox", "sbin/init", "usr/bin/env"];
 
 /// The architecture that the image must have.
 #[derive(Debug, Args)]
-pub(super) struct ExpectedArchitecture {
+pub(crate) struct ExpectedArchitecture {
     /// Name of the architecture. Default: the architecture of this machine.
     #[arg(long)]
     arch: Option<String>,
@@ -21,7 +21,7 @@ pub(super) struct ExpectedArchitecture {
 impl ExpectedArchitecture {
     /// Returns an error if the binaries in the image are for another architecture. Its labels and
     /// release files are not consulted, because they may be wrong.
-    pub(super) fn check(&self, layout: &Layout) -> Result<()> {
+    pub(crate) fn check(&self, layout: &Layout) -> Result<()> {
         let path = layout.path(paths::ROOT);
         let root = with_path("open", &path, Root::open(&path))?;
         let Some(actual) = BINARIES
@@ -56,7 +56,7 @@ fn machine(header: &[u8]) -> Option<&'static str> {
 }
 
 /// Returns the architecture of this machine as images name it.
-pub(super) fn host() -> &'static str {
+pub(crate) fn host() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

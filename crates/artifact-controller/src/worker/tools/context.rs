@@ -14,16 +14,16 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use sha2::{Digest as _, Sha256};
 
-use super::checksum::Checksum;
-use super::fs::{entries, with_path};
-use super::root::capabilities;
+use crate::worker::fs::{entries, with_path};
+use crate::worker::output::checksum::Checksum;
+use crate::worker::root::capabilities;
 
 /// buildah reads the first of these files that the context has.
 const IGNORE_FILES: [&str; 2] = [".containerignore", ".dockerignore"];
 
 /// Returns a hash of the names, types, owners, permissions and contents of the files in a context.
 /// Symlinks are not followed.
-pub(super) fn hash(context: &Path) -> Result<String> {
+pub(crate) fn hash(context: &Path) -> Result<String> {
     let ignored = ignored_paths(context);
     let mut hasher = Sha256::new();
     let mut pending = sorted_paths(context)?;

@@ -42,7 +42,7 @@ enum Progress {
 
 /// The errors that commands have printed during a tool's current step, or its first failed step.
 #[derive(Debug, Default)]
-pub(super) struct CommandErrors {
+pub(crate) struct CommandErrors {
     progress: Progress,
     is_in_output: bool,
     /// The first line about a disk or a mirror.
@@ -53,7 +53,7 @@ pub(super) struct CommandErrors {
 
 impl CommandErrors {
     /// Reads a line of the log, which has no colors.
-    pub(super) fn push(&mut self, line: &str) {
+    pub(crate) fn push(&mut self, line: &str) {
         let mut text = line;
         if let Some((level, rest)) = parse_log_record(line) {
             self.start_record(level, rest);
@@ -95,7 +95,7 @@ impl CommandErrors {
     }
 
     /// Returns the errors, or nothing unless the tool has reported a failure after them.
-    pub(super) fn lines(&self) -> Vec<&str> {
+    pub(crate) fn lines(&self) -> Vec<&str> {
         if self.progress == Progress::Running {
             return Vec::new();
         }
@@ -110,7 +110,7 @@ impl CommandErrors {
 /// Returns what a line of the log says, without the time and the level of a log record. Returns
 /// `None` for a heartbeat, and for a debug record other than the output of a command. The tools run
 /// at the level debug only for that output.
-pub(super) fn message_of(line: &str) -> Option<&str> {
+pub(crate) fn message_of(line: &str) -> Option<&str> {
     let Some((level, text)) = parse_log_record(line) else {
         return Some(line);
     };

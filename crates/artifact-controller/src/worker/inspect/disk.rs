@@ -21,7 +21,7 @@ const RECOVERY: &str = "recovery";
 const STATE: &str = "state";
 
 /// Returns the size of the smallest disk in GiB, or `None` if the file is not such an image.
-pub(super) fn min_gibibytes(path: &Path) -> Option<u64> {
+pub(crate) fn min_gibibytes(path: &Path) -> Option<u64> {
     let mut table = vec![0; 2 * BLOCK + ENTRIES * ENTRY_BYTES];
     File::open(path).ok()?.read_exact(&mut table).ok()?;
     let (header, entries) = table[BLOCK..].split_at(BLOCK);
@@ -43,7 +43,7 @@ pub(super) fn min_gibibytes(path: &Path) -> Option<u64> {
 
 /// Enlarges a raw disk to this size in GiB, unless it is larger. Like AuroraBoot's setting
 /// `disk.size`, this only appends a hole, which the first boot turns into partitions.
-pub(super) fn enlarge(path: &Path, gibibytes: u64) -> io::Result<()> {
+pub(crate) fn enlarge(path: &Path, gibibytes: u64) -> io::Result<()> {
     let disk = File::options().write(true).open(path)?;
     disk.set_len(disk.metadata()?.len().max(gibibytes << 30))
 }
@@ -61,7 +61,7 @@ fn name(entry: &[u8; ENTRY_BYTES]) -> String {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// Returns the beginning of a disk with these partitions: name, and size in blocks.
