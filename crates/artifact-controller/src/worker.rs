@@ -2,7 +2,7 @@
 //! network requests itself. It reads and writes files, runs the tools, and reports through its
 //! container's termination message.
 //!
-//! [`prepare`] writes what the tools read, [`tools`] runs them, `inspect` checks the system that
+//! `prepare` writes what the tools read, `tools` runs them, `inspect` checks the system that
 //! they have built, and `output` delivers the files. The other modules serve all four.
 
 mod fs;
