@@ -770,6 +770,16 @@ fn disk_settings(artifact: &OSArtifact, files: &ArtifactsSpec) -> Result<Vec<Str
             options.insert(name, true.to_string());
         }
     }
+    if disk.bios
+        && options
+            .get("boot_active")
+            .is_some_and(|value| value == "true")
+    {
+        return invalid(format!(
+            "A disk for a BIOS cannot start the installed system first. Remove artifacts.disk.bios \
+             or the annotation {ANNOTATION_DISK_PREFIX}boot_active."
+        ));
+    }
     if let Some(slots) = disk.state_slots {
         options.insert("state_slots", slots.to_string());
     }

@@ -22,6 +22,7 @@ use api_types::nodeopupgrade::{
 };
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Resource, ResourceExt as _};
+use operator_runtime::names::is_image_reference;
 
 use change::Change;
 pub(crate) use plan::{Action, Observed, Plan, Then};
@@ -55,8 +56,11 @@ pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
     // Older versions of the Go operator have completed such upgrades, and that result stays.
     let has_completed =
         before.phase == Some(UpgradePhase::Completed) && !needs_new_node_op(upgrade);
-    if upgrade.spec.upgrades_nothing() && !has_completed {
-        return reject_empty_upgrade(upgrade, before, now);
+    if !has_completed && let Some(message) = validation_error(observed) {
+        // With the request recorded, the edit that corrects the spec starts the upgrade.
+        before.accepted = Some(accept(upgrade, now));
+        let status = status::failed(before, upgrade, Reason::InvalidSpec, message, now);
+        return Plan::report(status);
     }
     let node_op = observed.node_op.filter(|node_op| is_own(node_op, upgrade));
     let has_new_fallback = !needs_new_node_op(upgrade)
@@ -75,18 +79,23 @@ pub(crate) fn decide(observed: &Observed<'_>, now: Timestamp) -> Plan {
     }
 }
 
-/// Fails an upgrade that selects no system. The status records the request, so that the edit that
-/// selects a system starts the upgrade.
-fn reject_empty_upgrade(
-    upgrade: &NodeOpUpgrade,
-    mut status: NodeOpUpgradeStatus,
-    now: Timestamp,
-) -> Plan {
-    status.accepted = Some(accept(upgrade, now));
-    let message = "Nothing is upgraded, because spec.upgradeActive and spec.upgradeRecovery are \
-                   both false. Set one of them to true, or delete the upgrade.";
-    let status = status::failed(status, upgrade, Reason::InvalidSpec, message, now);
-    Plan::report(status)
+/// Returns why a spec that the Go operator's CRD has allowed cannot become a NodeOp.
+fn validation_error(observed: &Observed<'_>) -> Option<&'static str> {
+    let spec = &observed.upgrade.spec;
+    let name = spec.image.split('@').next().unwrap_or_default();
+    if spec.upgrades_nothing() {
+        Some(
+            "Nothing is upgraded, because spec.upgradeActive and spec.upgradeRecovery are both \
+             false. Set one of them to true, or delete the upgrade.",
+        )
+    } else if observed.node_op.is_none() && !is_image_reference(name) {
+        Some(
+            "Nothing is upgraded, because spec.image is not an image reference. Write it as \
+             REGISTRY/NAME:TAG, or delete the upgrade.",
+        )
+    } else {
+        None
+    }
 }
 
 /// Decides how the attempt to install the image continues. `node_op` is the upgrade's own NodeOp.
@@ -103,6 +112,15 @@ fn decide_attempt(
             Some(later) if is_terminal(&before) => {
                 let mut status = before;
                 status.accepted.get_or_insert_default().superseded_by = Some(later.full_name());
+                let failure = operator_runtime::conditions::find(&status.conditions, types::FAILED);
+                if failure.is_some_and(|failure| failure.reason == Reason::InvalidSpec.as_str()) {
+                    status.message = Some(format!(
+                        "The spec is corrected, but the later upgrade {} has superseded this one. \
+                         To start it anyway, retry it.",
+                        later.full_name()
+                    ));
+                    status::copy_message_to_conditions(&mut status);
+                }
                 Plan::update(status, Then::DecideAgain)
             }
             _ => restart(observed, node_op, before, now),
@@ -246,12 +264,14 @@ fn keep_result(upgrade: &NodeOpUpgrade, before: NodeOpUpgradeStatus, now: Timest
     status::exclude_new_nodes(&mut status, has_no_node_op);
     if status::is_from_go_operator(&status) {
         let is_complete = status.phase == Some(UpgradePhase::Completed);
-        let (end, reason) = if is_complete {
-            (types::COMPLETE, Reason::Completed)
+        let (end, reason, message) = if is_complete {
+            let message = "The upgrade completed under the Go operator.";
+            (types::COMPLETE, Reason::Completed, message)
         } else {
-            (types::FAILED, Reason::Adopted)
+            let message =
+                "The upgrade failed under the Go operator. Check its nodes, and retry it.";
+            (types::FAILED, Reason::Adopted, message)
         };
-        let message = "The upgrade finished under the Go operator.";
         status = status::set(status, upgrade, Some(end), reason, message, now);
     }
     Plan::report(status)

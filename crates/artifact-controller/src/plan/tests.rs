@@ -392,6 +392,17 @@ fn bios_disk_is_built_on_amd64() {
 }
 
 #[test]
+fn bios_excludes_annotation_for_boot_active() {
+    let spec = "{image: {ref: a}, artifacts: {qcow2: true, disk: {bios: true}}}";
+    let mut artifact = artifact("my", spec);
+    for (value, is_valid) in [("true", false), ("false", true)] {
+        let key = format!("{ANNOTATION_DISK_PREFIX}boot_active");
+        artifact.metadata.annotations = Some([(key, value.to_owned())].into());
+        assert_eq!(plan(&artifact, &settings()).is_ok(), is_valid);
+    }
+}
+
+#[test]
 fn uki_override_is_whole_base_name() {
     for (names, expected) in [
         ("{}", ["my.tar", "my-uki.iso", "my-uki.tar", "my-uki"]),

@@ -64,7 +64,8 @@ pub(crate) async fn run(
     let status = connection.command(&format!("kubectl kairos status {artifact} --watch"));
     ensure!(
         !artifact.status.artifacts.is_empty(),
-        "{artifact} has no files. See {status}."
+        "{artifact} has no files in its status. See {status}. If the Go operator has built them, \
+         read its PVC with deploy/examples/osartifact-files.yaml."
     );
     if !matches!(
         artifact.phase(),

@@ -60,18 +60,18 @@ pub(crate) fn adopted(node_op: &NodeOp, now: Timestamp) -> Option<NodeOpStatus> 
     }
     let phase = before.phase?;
     let mut after = before.clone();
+    let (phase, message) = if phase == Phase::Completed {
+        (phase, "The operation completed under the Go operator.")
+    } else {
+        let message = "The Go operator started this operation, and nothing continues it. For nodes \
+                       that are not done, create a new NodeOp.";
+        (Phase::Failed, message)
+    };
     let summary = Summary {
-        phase: if phase == Phase::Completed {
-            phase
-        } else {
-            Phase::Failed
-        },
+        phase,
         is_progressing: false,
         reason: Reason::Adopted,
-        message:
-            "The Go operator started this operation, and nothing continues it. For nodes that \
-             are not done, create a new NodeOp."
-                .to_owned(),
+        message: message.to_owned(),
     };
     after.phase = Some(summary.phase);
     after.message = Some(summary.message.clone());

@@ -768,6 +768,30 @@ mod go_operator {
     }
 
     #[test]
+    fn malformed_image_fails_until_corrected() {
+        for image in ["'Quay.io/Kairos OS:v1'", "''", "https://quay.io/kairos/os"] {
+            let mut fixture = Fixture::new(&format!("image: {image}"));
+            assert_eq!(fixture.reconcile(), "");
+            assert_eq!(fixture.state(), ["InvalidSpec", "Stalled"]);
+            fixture.edit("image: i");
+            assert_eq!(fixture.reconcile(), "create");
+        }
+    }
+
+    #[test]
+    fn corrected_spec_names_superseding_upgrade() {
+        let mut fixture = Fixture::new("image: v1\nupgradeActive: false");
+        fixture.reconcile();
+        let mut later = intent::finished("image: v2", COMPLETED, "a: {phase: Completed}").upgrade;
+        later.metadata.name = Some("z".to_owned());
+        fixture.others = vec![later];
+        fixture.edit("image: v1");
+        assert_eq!(fixture.reconcile(), "");
+        let message = fixture.upgrade.status.unwrap().message.unwrap();
+        assert!(message.contains("/z has superseded"), "{message}");
+    }
+
+    #[test]
     fn completed_upgrade_of_no_system_fails_only_when_retried() {
         let mut fixture = Fixture::new("image: i\nupgradeActive: false");
         fixture.upgrade.status = serde_json::from_value(json!({"phase": "Completed"})).unwrap();
