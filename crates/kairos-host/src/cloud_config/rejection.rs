@@ -86,7 +86,7 @@ pub fn check_for_boot(text: &str) -> Result<(), Rejection> {
         let line = line_of(text, &["stages".to_owned(), stage.clone()]);
         let stages = BOOT_STAGES.join(", ");
         return Err(Rejection::new(
-            &format!("has a stage that a node cannot check in line {line}"),
+            &format!("has a stage in line {line} whose result a node cannot check"),
             &format!("Use one of {stages}, optionally with .before or .after."),
         ));
     }

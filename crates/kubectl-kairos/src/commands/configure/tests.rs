@@ -153,7 +153,7 @@ fn mistakes_are_named_but_not_quoted() {
         ("a: b\n\tpasswd: hunter2", "not valid YAML in line 2"),
         ("#cloud-config\n", "is empty"),
         ("k3s: {token: hunter2}", "config.yaml.d"),
-        ("stages: {hunter2: []}", "a stage that a node cannot check"),
+        ("stages: {hunter2: []}", "a stage in line 1 whose result"),
         // Kairos' provider runs this stage in each boot, and discards its log.
         ("stages: {kairos-agent.bootstrap: []}", "cannot check"),
         ("users: hunter2", "needs a list for users in line 1"),

@@ -209,7 +209,7 @@ fn content_without_effect_is_rejected() {
         (b"runcmd: [secret]\nk3s: {enabled: true}", "config.yaml.d"),
         (
             b"stages:\n boot: []\n secret: []",
-            "stage that a node cannot check in line 3",
+            "stage in line 3 whose result a node cannot check",
         ),
         (
             b"runcmd: []\nunknown_secret: a",
