@@ -1,6 +1,6 @@
-//! Tries a release of Kairos on one virtual machine: a good upgrade to it, two fallbacks, a rollback
-//! and a restored NodeConfig. With `KAIROS_E2E_INSTALLED_TOOLS`, the machine starts with an older
-//! Kairos. Only `cargo xtask test vm` runs it.
+//! Tries a release of Kairos on one virtual machine: a good upgrade to it, two fallbacks, a
+//! rollback and a restored NodeConfig. With `KAIROS_E2E_INSTALLED_TOOLS`, the machine starts with
+//! an older Kairos. Only `cargo xtask test vm` runs it.
 
 use api_types::nodeop::NodePhase;
 use e2e::machine::{DOES_NOT_BOOT, DOES_NOT_JOIN, Fixture, NEXT, NODE, Upgrade};

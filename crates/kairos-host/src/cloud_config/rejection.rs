@@ -66,8 +66,8 @@ impl From<Mistake> for Rejection {
 /// # Errors
 ///
 /// Fails for a [`Mistake`], a file without content, a key that no boot reads, and a stage outside
-/// [`BOOT_STAGES`]. Some of those run in each boot, such as `kairos-agent.bootstrap` of the provider,
-/// but a node can tell neither when they have ended nor whether they have worked.
+/// [`BOOT_STAGES`]. Some of those run in each boot, such as `kairos-agent.bootstrap` of the
+/// provider, but a node can tell neither when they have ended nor whether they have worked.
 pub fn check_for_boot(text: &str) -> Result<(), Rejection> {
     let config = parse(text)?;
     // A failed template or download must not remove the configuration of all nodes.

@@ -315,8 +315,8 @@ impl Watchdog {
         (u64::from(self.timeouts.join) / 6).min(MAX_GRACE_SECONDS)
     }
 
-    /// Keeps a pause of the machine from using up a grace period, which the node needs afterwards to
-    /// find its cluster again. Such a gap counts like the time between two ordinary polls.
+    /// Keeps a pause of the machine from using up a grace period, which the node needs afterwards
+    /// to find its cluster again. Such a gap counts like the time between two ordinary polls.
     fn skip_pause(&mut self, now: Uptime) {
         let gap = now - mem::replace(&mut self.last_poll, now);
         if gap > SLOW_POLL_SECONDS.max(self.grace() / 2) {

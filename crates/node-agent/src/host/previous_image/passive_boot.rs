@@ -27,9 +27,9 @@ const KINDS: [&str; 2] = ["extensions", "confexts"];
 /// The target of each link that we add starts with this detour, which tells it from a user's link.
 const OWN_PREFIX: &str = "../passive/..";
 
-/// Before an upgrade: replaces the absolute links that kairos-agent writes up to v4.7.2. From v4.4.0
-/// on, immucore checks an extension from outside the node's root, and skips it if the link leads
-/// nowhere from there. All versions load a relative link.
+/// Before an upgrade: replaces the absolute links that kairos-agent writes up to v4.7.2. From
+/// v4.4.0 on, immucore checks an extension from outside the node's root, and skips it if the link
+/// leads nowhere from there. All versions load a relative link.
 pub(crate) fn make_links_relative(host: &HostRoot) -> anyhow::Result<()> {
     for kind in KINDS {
         let files = format!("/var/lib/kairos/{kind}");
