@@ -1,8 +1,9 @@
 //! Loads the kubeconfig as kubectl does.
 //!
 //! The kube crate differs from kubectl. It fails on a missing file in `KUBECONFIG`, takes an empty
-//! field for a value, sends no credentials for an unknown user, keeps the line end of a token, and
-//! quotes the lines around a syntax error, which may contain a token.
+//! field for a value, sends no credentials for an unknown user, keeps the line end of a token,
+//! rejects line breaks in Base64, and quotes the lines around a syntax error, which may contain a
+//! token.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -21,6 +22,13 @@ const PATH_FIELDS: [&str; 4] = [
     "client-certificate",
     "client-key",
     "tokenFile",
+];
+
+/// The fields with Base64, which the command `base64` wraps.
+const DATA_FIELDS: [&str; 3] = [
+    "certificate-authority-data",
+    "client-certificate-data",
+    "client-key-data",
 ];
 
 /// Returns the configuration that the flags select. In a Pod without a kubeconfig, that is its
@@ -116,6 +124,11 @@ fn read_file(file: &Path) -> anyhow::Result<Kubeconfig> {
             let Some(fields) = entry.get_mut(key) else {
                 continue;
             };
+            for field in DATA_FIELDS {
+                if let Some(Value::String(data)) = fields.get_mut(field) {
+                    data.retain(|character| !character.is_ascii_whitespace());
+                }
+            }
             remove_empty_fields(fields);
             for field in PATH_FIELDS {
                 if let Some(path) = fields.get_mut(field) {
