@@ -5,7 +5,10 @@
 use std::fs;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use fake_apiserver::socket::{Response, serve};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -27,6 +30,11 @@ type Output = (Option<i32>, String);
 
 impl World {
     fn new() -> Self {
+        Self::with(|_| None)
+    }
+
+    /// `intercept` gets the head of each request in lower case, and may replace the response.
+    fn with(mut intercept: impl FnMut(&str) -> Option<Response> + Send + 'static) -> Self {
         let requests = Arc::<Mutex<String>>::default();
         let heads = Arc::clone(&requests);
         let runtime = Runtime::new().unwrap();
@@ -34,6 +42,9 @@ impl World {
             let (head, _) = request.split_once("\r\n\r\n").unwrap_or_default();
             let head = head.replace('\r', "").to_lowercase() + "\n";
             heads.lock().unwrap().push_str(&head);
+            if let Some(response) = intercept(&head) {
+                return response;
+            }
             if head.contains("/namespaces/silent/") {
                 return Response::Never;
             }
@@ -83,6 +94,10 @@ impl World {
 
     fn run(&self, args: &[&str]) -> Output {
         self.run_with("config", args)
+    }
+
+    fn count(&self, part: &str) -> usize {
+        self.requests.lock().unwrap().matches(part).count()
     }
 
     #[track_caller]
@@ -320,4 +335,136 @@ fn status_prints_json() {
         json!([node["name"], node["kairos"], node["ready"]]),
         json!(["worker-1", "v4.7.0", true])
     );
+}
+
+/// Returns a world that gives this response to the first `count` requests with this method.
+fn rejecting(method: &'static str, count: usize, status: &str, body: &str) -> World {
+    let mut responses = std::iter::repeat_n((status.to_owned(), body.to_owned()), count);
+    World::with(move |head| {
+        let (status, body) = head.starts_with(method).then(|| responses.next())??;
+        Some(Response::Whole(status, body))
+    })
+}
+
+const STATUS: [&str; 3] = ["status", "nodeopupgrade/kairos", "--request-timeout=2s"];
+const RUN: [&str; 5] = ["run", "--keep", "--request-timeout=2s", "--", "true"];
+const PAUSE: [&str; 3] = ["pause", "nodeopupgrade/kairos", "--request-timeout=2s"];
+
+#[test]
+fn busy_server_is_quoted_with_its_delay() {
+    let stored = json!({"kind": "Status", "code": 503, "message": "etcd is down"}).to_string();
+    for (status, body, expected, requests) in [
+        ("429 -\r\nretry-after: 60", "Slow down.", "after 60 s", 1..2),
+        (
+            "429 -\r\nretry-after: 1",
+            "Slow down.",
+            "Slow down. (429",
+            2..3,
+        ),
+        ("503 -", &stored, "etcd is down (503", 2..6),
+        ("504 -", r#"{"error": "late"}"#, r#""late"} (504"#, 2..6),
+        ("302 -", "Log in first.", "Log in first. (302", 1..2),
+    ] {
+        let world = rejecting("get", 1000, status, body);
+        let output = world.run(&STATUS);
+        assert_fails(&output, expected);
+        assert!(!output.1.contains("is reachable"), "{output:?}");
+        assert!(requests.contains(&world.count("get /")), "{status}");
+    }
+}
+
+#[test]
+fn throttled_request_is_repeated_after_its_delay() {
+    for (method, args) in [("get", &STATUS[..]), ("patch", &PAUSE), ("post", &RUN)] {
+        let world = rejecting(method, 1, "429 -\r\nretry-after: 1", "");
+        let start = Instant::now();
+        let (_, text) = world.run(args);
+        assert!(!text.contains("429"), "{text}");
+        assert!(start.elapsed() >= Duration::from_secs(1), "{method}");
+    }
+}
+
+#[test]
+fn write_with_unknown_result_is_reported_and_not_repeated() {
+    for (status, body) in [
+        ("504 -", r#"{"message": "Endpoint request timed out"}"#),
+        ("502 -", r#"{"code": 14}"#),
+        ("503 -", "{}"),
+        ("500 -\r\nretry-after: 1", "<html>"),
+    ] {
+        for (method, args) in [("post /", &RUN[..]), ("patch /", &PAUSE)] {
+            let world = rejecting(method, 1, status, body);
+            assert_fails(&world.run(args), "anyway, so check");
+            assert_eq!(world.count(method), 1, "{status}");
+        }
+    }
+}
+
+#[test]
+fn watch_waits_for_retry_after() {
+    let mut reads = 0..;
+    let mut throttled = None;
+    let world = World::with(move |head| {
+        if !head.contains("/nodeopupgrades/kairos") {
+            return None;
+        }
+        if reads.next()? == 2 {
+            throttled = Some(Instant::now());
+            let status = "429 -\r\nretry-after: 5".to_owned();
+            return Some(Response::Whole(status, String::new()));
+        }
+        let has_waited = throttled?.elapsed() >= Duration::from_secs(5);
+        let mut upgrade = respond("kairos");
+        upgrade["status"]["phase"] = json!(if has_waited { "Completed" } else { "Failed" });
+        Some(Response::ok(upgrade.to_string()))
+    });
+    world.assert_sent(&world.run(&[&STATUS[..], &["--watch"]].concat()), &[]);
+}
+
+#[test]
+fn command_builds_one_client() {
+    let build = json!({
+        "metadata": {"name": "my"},
+        "spec": {"image": {"push": true}},
+        "status": {"phase": "Ready", "image": "os@sha256:1"},
+    });
+    let world = World::with(move |head| {
+        let is_build = head.contains("/osartifacts/my");
+        is_build.then(|| Response::ok(build.to_string()))
+    });
+    let script = r#"echo >> runs; echo '{"status": {"token": "hunter2"}}'"#;
+    let version = "client.authentication.k8s.io/v1";
+    let exec = json!({"apiVersion": version, "command": "/bin/sh", "args": ["-c", script]});
+    world.write("config", world.kubeconfig(&json!({"exec": exec})));
+    for args in [&["status"][..], &["upgrade", "osartifact/my", "--detach"]] {
+        world.write("runs", "");
+        let output = world.run(args);
+        assert!(world.count("/nodeopupgrades") > 0, "{output:?}");
+        // kube runs the credential plugin three times for each client.
+        let runs = fs::read(world.home.path().join("runs")).unwrap().len();
+        assert!((1..=3).contains(&runs), "{args:?}: {runs}");
+    }
+}
+
+#[test]
+fn base64_may_have_line_breaks() {
+    let world = World::new();
+    let certified = rcgen::generate_simple_self_signed(["ann".to_owned()]).unwrap();
+    for line_end in ["\n", "\r\n"] {
+        let wrapped = |pem: String| {
+            let text = BASE64_STANDARD.encode(pem);
+            let lines = text.as_bytes().chunks(76);
+            let lines = lines.map(|line| str::from_utf8(line).unwrap().to_owned() + line_end);
+            lines.collect::<String>()
+        };
+        let user = json!({
+            "client-certificate-data": wrapped(certified.cert.pem()),
+            "client-key-data": wrapped(certified.signing_key.serialize_pem()),
+        });
+        let mut config: Value = serde_json::from_str(&world.kubeconfig(&user)).unwrap();
+        config["clusters"][0]["cluster"]["certificate-authority-data"] =
+            json!(wrapped(certified.cert.pem()));
+        world.write("config", config.to_string());
+        world.assert_sent(&world.run(&["status"]), &[]);
+    }
 }

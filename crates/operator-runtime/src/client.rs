@@ -1,10 +1,14 @@
-//! Clients of the API server with timeouts, with and without retries. kube's client repeats a
-//! request up to 15 times, so an eviction that a PDB denies would block for minutes.
+//! Clients of the API server with timeouts, with and without retries.
+//!
+//! kube's own retries know no deadline, and repeat a write that may have been carried out. kube
+//! also drops the header `Retry-After`, and takes any JSON of a gateway for a `Status`.
 
 use anyhow::anyhow;
-use kube::client::AuthError;
+use http::{Method, Request, Response, StatusCode};
+use kube::client::{AuthError, Body};
 use kube::config::Kubeconfig;
 use kube::core::Status;
+use kube::core::response::StatusDetails;
 use kube::{Client, Config};
 use std::env;
 use std::error::Error as _;
@@ -14,6 +18,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use strum::{IntoStaticStr, VariantNames};
+use tokio::time::Instant;
+
+use crate::retry::{Retries, requested_delay};
 
 /// Read timeout of a connection with a request in flight. Watches get a bookmark about every
 /// minute, so after two silent minutes the connection is dead.
@@ -21,13 +28,19 @@ const READ_TIMEOUT: Duration = Duration::from_mins(2);
 /// Upper bound of the delay that the API server or an admission webhook can request.
 const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 
-/// Two clients of one API server, with and without retries.
+tokio::task_local! {
+    /// The retries that the enclosing [`deadline`] leaves time for.
+    static RETRIES: Retries;
+}
+
+/// Two handles of one client, with and without retries.
 #[derive(Clone)]
 pub struct Clients {
-    /// For reads, and for writes that may be repeated: retries after 429, 503 and 504.
+    /// Within a [`deadline`], repeats a read that finds the server busy, and a write that the
+    /// server has not started.
     pub api: Client,
-    /// Sends each request only once. For evictions, Lease renewals and creations that must not be
-    /// repeated, and for watches, which restart by themselves.
+    /// Sends each request only once. For evictions, which a PDB denies with 429, and for Lease
+    /// renewals and watches, which repeat by themselves.
     pub without_retry: Client,
 }
 
@@ -45,7 +58,7 @@ impl Clients {
                  in a Pod with a service account"
             )
         })?;
-        // The controllers are compiled without kube's support for proxies.
+        // A proxy in a Pod's environment is meant for the internet, and may not reach the cluster.
         ignore_proxy_of_environment(&mut config);
         Self::from_config(config)
     }
@@ -58,17 +71,83 @@ impl Clients {
     pub fn from_config(mut config: Config) -> anyhow::Result<Self> {
         config.read_timeout = Some(READ_TIMEOUT);
         config.reset_reader_on_write = true;
-        let client = |default_retry: bool| {
-            let mut config = config.clone();
-            config.default_retry = default_retry;
-            Client::try_from(config)
-                .map_err(|error| anyhow!("failed to make an API client: {}", describe(&error)))
+        config.default_retry = false;
+        // Only one, because kube runs the credential plugin three times for each.
+        let client = Client::try_from(config)
+            .map_err(|error| anyhow!("failed to make an API client: {}", describe(&error)))?;
+        let handle = |retries: fn() -> Option<Retries>| {
+            let inner = client.clone();
+            let service = tower::service_fn(move |request| send(inner.clone(), request, retries));
+            Client::new(service, client.default_namespace())
         };
         Ok(Self {
-            api: client(true)?,
-            without_retry: client(false)?,
+            api: handle(|| RETRIES.try_with(Retries::clone).ok()),
+            without_retry: handle(|| None),
         })
     }
+}
+
+/// Sends a request, and returns any response but a success as an error. `retries` is a function,
+/// because only the future of this one runs in the task of the caller.
+async fn send(
+    client: Client,
+    request: Request<Body>,
+    retries: fn() -> Option<Retries>,
+) -> kube::Result<Response<Body>> {
+    let mut retries = retries();
+    let (head, body) = request.into_parts();
+    let body = body.collect_bytes().await?;
+    loop {
+        let sent = Instant::now();
+        let request = Request::from_parts(head.clone(), body.clone().into());
+        let response = client.send(request).await?;
+        let code = response.status();
+        if code.is_success() {
+            return Ok(response);
+        }
+        let status = read_status(response).await;
+        let delay = retry_after(&status);
+        let is_repeatable = match code {
+            StatusCode::TOO_MANY_REQUESTS => true,
+            // If a gateway has passed the request on after all, a second POST makes a duplicate.
+            StatusCode::SERVICE_UNAVAILABLE if delay.is_some() => head.method != Method::POST,
+            _ => head.method.is_safe(),
+        };
+        if is_repeatable
+            && let Some(retries) = &mut retries
+            && retries.wait(sent, code, delay).await
+        {
+            continue;
+        }
+        return Err(kube::Error::Api(status.boxed()));
+    }
+}
+
+/// Returns the error in a response, with the code and the delay of its head. Gateways, and the API
+/// server's own flow control, send other bodies than a `Status`.
+async fn read_status(response: Response<Body>) -> Status {
+    let (head, body) = response.into_parts();
+    let body = body.collect_bytes().await.unwrap_or_default();
+    let mut status = match serde_json::from_slice::<Status>(&body) {
+        Ok(status) if status.code == head.status.as_u16() => status,
+        _ => {
+            let reason = head.status.canonical_reason().unwrap_or_default();
+            Status::failure(String::from_utf8_lossy(&body).trim(), reason)
+                .with_code(head.status.as_u16())
+        }
+    };
+    if let Some(delay) = requested_delay(&head.headers) {
+        let details = status.details.get_or_insert_with(|| StatusDetails {
+            name: String::new(),
+            group: String::new(),
+            kind: String::new(),
+            uid: String::new(),
+            causes: Vec::new(),
+            retry_after_seconds: 0,
+        });
+        details.retry_after_seconds = delay.as_secs().try_into().unwrap_or(u32::MAX);
+    }
+    status
 }
 
 /// Returns the configuration from this kubeconfig file, else from the files and accounts that
@@ -164,8 +243,7 @@ impl ErrorKind {
 pub const CATEGORIES: &[&str] = ApiError::VARIANTS;
 
 impl ApiError {
-    /// Returns the retry delay that the API server requested, capped at five minutes. The status
-    /// carries the same value as the `Retry-After` header.
+    /// Returns the retry delay that the API server requested, capped at five minutes.
     pub fn retry_after(&self) -> Option<Duration> {
         retry_after(self.status()?)
     }
@@ -238,6 +316,7 @@ pub async fn deadline<T>(
     what: impl Display,
     call: impl Future<Output = Result<T, kube::Error>>,
 ) -> Result<T, ApiError> {
+    let call = RETRIES.scope(Retries::within(limit), call);
     match tokio::time::timeout(limit, call).await {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(source)) => Err(ApiError::Failed {
@@ -300,6 +379,7 @@ pub fn describe(error: &kube::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use fake_apiserver::socket::{self, serve};
     use std::sync::Mutex;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
@@ -350,6 +430,23 @@ mod tests {
         let repeated = deadline(limit, "ask", clients.api.apiserver_version()).await;
         assert_eq!(repeated.unwrap().git_version, "v1.36.0");
         assert_eq!(seen.lock().unwrap().len(), 3);
+    }
+
+    #[tokio::test]
+    async fn error_has_code_and_delay_of_response() {
+        for body in [SLOW_DOWN, "slow down", r#"{"error": "slow down"}"#] {
+            let head = "429 -\r\nretry-after: 60";
+            let address = serve(move |_, _| socket::Response::Whole(head.into(), body.into()));
+            let config = Config::new(format!("http://{}", address.await).parse().unwrap());
+            let clients = Clients::from_config(config).unwrap();
+            for client in [clients.api, clients.without_retry] {
+                let call = deadline(Duration::from_secs(30), "ask", client.apiserver_version());
+                let error = call.await.unwrap_err();
+                assert!(error.is(ErrorKind::TooManyRequests), "{error}");
+                assert!(error.to_string().contains("slow down"), "{error}");
+                assert_eq!(error.retry_after(), Some(Duration::from_mins(1)));
+            }
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -203,7 +203,12 @@ impl LeaseHolder {
                 }
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "leader election: a Lease request failed; retrying");
-                    retry_period(self.duration)
+                    // A leader does not give up its term for a delay that outlasts it.
+                    let requested = error.retry_after().map(|delay| started.elapsed() + delay);
+                    requested
+                        .filter(|delay| end.is_none_or(|end| started + *delay < end))
+                        .unwrap_or_default()
+                        .max(retry_period(self.duration))
                 }
                 Ok(Ok(Attempt::HeldByOther(description))) => break description,
                 Ok(Ok(Attempt::Restored)) => {

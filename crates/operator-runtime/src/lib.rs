@@ -15,7 +15,7 @@
 //!   fields that are used. [`watch`] and [`namespaces`] build watches on it, and [`stored`] reads
 //!   custom resources that may not match their type. `copies` spares the transfer of large ones.
 //! - **Reconciling.** [`reconcile::run_controller`] measures reconciles, and retries failures with
-//!   exponential backoff per object.
+//!   exponential backoff per object. [`retry`] repeats a single request that finds a server busy.
 //! - **Writing.** [`api::Requests`] gives every request a deadline, and rejects writes once this
 //!   process is no longer the leader. A [`report::Report`] becomes an Event through the queue in
 //!   `events`.
@@ -43,6 +43,7 @@ pub mod owners;
 pub mod pod_security;
 pub mod reconcile;
 pub mod report;
+pub mod retry;
 pub mod run;
 pub mod selectors;
 pub mod shutdown;

@@ -34,10 +34,10 @@ pub(crate) const PATCH_MANAGER: &str = "kairos-plugin";
 /// Exit code after SIGINT, by shell convention.
 const INTERRUPTED: u8 = 130;
 
-/// API clients, and the RBAC permissions of the subcommand that uses them.
+/// An API client, and the RBAC permissions of the subcommand that uses it.
 #[derive(Clone)]
 pub(crate) struct Connection {
-    clients: Clients,
+    client: Client,
     /// The kubeconfig's `disable-compression`.
     disable_compression: bool,
     server: String,
@@ -118,7 +118,7 @@ impl Connection {
             server,
             namespace: namespace.to_owned(),
             disable_compression: config.disable_compression,
-            clients: Clients::from_config(config)?,
+            client: Clients::from_config(config)?.api,
             permissions,
             flags: flags.clone(),
             copies: Copies::with_minimum(0),
@@ -129,10 +129,7 @@ impl Connection {
     #[cfg(test)]
     pub(crate) fn with_client(client: Client, permissions: Permissions) -> Self {
         Self {
-            clients: Clients {
-                api: client.clone(),
-                without_retry: client,
-            },
+            client,
             disable_compression: false,
             server: String::new(),
             namespace: "default".to_owned(),
@@ -151,6 +148,14 @@ impl Connection {
             other.flags.namespace = Some(namespace.to_owned());
         }
         other
+    }
+
+    /// Returns the connection for a part of the command that needs other permissions.
+    pub(crate) fn with_permissions(self, permissions: Permissions) -> Self {
+        Self {
+            permissions,
+            ..self
+        }
     }
 
     /// Awaits an API call with a timeout. `what` completes "failed to …" in the error.
@@ -186,12 +191,12 @@ impl Connection {
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     {
-        Api::namespaced(self.clients.api.clone(), &self.namespace)
+        Api::namespaced(self.client.clone(), &self.namespace)
     }
 
     /// Returns an untyped API in the namespace. Our types would add fields that a manifest omits.
     pub(crate) fn dynamic(&self, resource: &ApiResource) -> Api<DynamicObject> {
-        Api::namespaced_with(self.clients.api.clone(), &self.namespace, resource)
+        Api::namespaced_with(self.client.clone(), &self.namespace, resource)
     }
 
     /// Returns an operation or a build in the namespace, or `None` if it does not exist.
@@ -216,36 +221,40 @@ impl Connection {
         }
     }
 
-    /// Creates the object of a manifest in the namespace, and returns it. Sends the request once,
-    /// because a retry could create a duplicate.
+    /// Like [`Self::call`], for a write. If its result is unknown, the error names `objects` as the
+    /// arguments of `kubectl get` that show it.
+    pub(crate) async fn write<T>(
+        &self,
+        what: impl Display,
+        objects: &str,
+        call: impl Future<Output = kube::Result<T>>,
+    ) -> anyhow::Result<T> {
+        let result = deadline(self.flags.request_timeout(), what, Box::pin(call)).await;
+        result.map_err(|error| {
+            if may_have_succeeded(&error) {
+                let get = self.command(&format!("kubectl get {objects}"));
+                anyhow!("{error}. It may have succeeded anyway, so check {get} before you retry.")
+            } else {
+                explain(&error, &self.permissions, &self.server, &self.namespace)
+            }
+        })
+    }
+
+    /// Creates the object of a manifest in the namespace, and returns it.
     pub(crate) async fn create<K: Resource<DynamicType = ()>>(
         &self,
         manifest: &Value,
     ) -> anyhow::Result<DynamicObject> {
-        let client = &self.clients.without_retry;
         let resource = ApiResource::erase::<K>(&());
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(client.clone(), &self.namespace, &resource);
+        let api = self.dynamic(&resource);
         let what = format!(
             "create the {} in namespace {}",
             resource.kind, self.namespace
         );
         let object = serde_json::from_value(manifest.clone())?;
         let parameters = PostParams::default();
-        let call = Box::pin(api.create(&parameters, &object));
-        deadline(self.flags.request_timeout(), what, call)
+        self.write(what, &resource.plural, api.create(&parameters, &object))
             .await
-            .map_err(|error| {
-                if may_have_succeeded(&error) {
-                    let list = self.command(&format!("kubectl get {}", resource.plural));
-                    anyhow!(
-                        "{error}. It may have been created anyway, so check {list} before you \
-                         retry."
-                    )
-                } else {
-                    explain(&error, &self.permissions, &self.server, &self.namespace)
-                }
-            })
     }
 
     /// Applies a JSON merge patch to an operation.
@@ -265,8 +274,9 @@ impl Connection {
         let parameters = PatchParams::apply(PATCH_MANAGER);
         let patch = Patch::Merge(patch);
         let call = api.patch(name, &parameters, &patch);
-        self.call(format!("patch {}/{name}", kind.resource()), call)
-            .await?;
+        let object = format!("{}/{name}", kind.resource());
+        let shown = format!("{object} -o yaml");
+        self.write(format!("patch {object}"), &shown, call).await?;
         Ok(())
     }
 
@@ -308,7 +318,7 @@ impl Connection {
         deleted.map(drop).map_err(|error| {
             let object = format!("{}/{name}", K::kind(&()).to_lowercase());
             let delete = self.command(&format!("kubectl delete {object}"));
-            anyhow!("{object} was left behind, so run {delete}: {error}")
+            anyhow!("{object} may be left behind, so run {delete}: {error}")
         })
     }
 
@@ -320,9 +330,8 @@ impl Connection {
         format!("`{}`", format!("{command} {flags}").trim_end())
     }
 
-    /// Returns the client for requests that are safe to retry.
     pub(crate) fn client(&self) -> &Client {
-        &self.clients.api
+        &self.client
     }
 
     /// Returns the namespace in which the command works.

@@ -3,6 +3,7 @@
 use std::error::Error as _;
 use std::io;
 use std::iter::successors;
+use std::time::Duration;
 
 use anyhow::anyhow;
 use kube::core::Status;
@@ -27,6 +28,17 @@ pub(crate) fn if_accessible<T>(result: anyhow::Result<T>) -> anyhow::Result<Opti
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Conflict(String);
+
+/// The API server has asked for a delay before the next request.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Throttled(String, Duration);
+
+/// Returns how long to wait after an error: as usual, or longer if the API server has asked for it.
+pub(crate) fn delay_after(error: &anyhow::Error, usual: Duration) -> Duration {
+    let throttled = error.downcast_ref::<Throttled>();
+    throttled.map_or(usual, |Throttled(_, delay)| usual.max(*delay))
+}
 
 /// Returns the error followed by its remedy. `server` is the address of the API server.
 pub(crate) fn explain(
@@ -59,7 +71,14 @@ pub(crate) fn explain(
             anyhow!("{cause}. Choose another name with --name, or delete the object first.")
         }
         _ if status.is_conflict() => Conflict(error.to_string()).into(),
-        _ => anyhow!("{error}"),
+        _ => match status.details.as_ref().zip(error.retry_after()) {
+            Some((details, delay)) => {
+                let seconds = details.retry_after_seconds;
+                let message = format!("{cause}. The server asks for a retry after {seconds} s");
+                Throttled(message, delay).into()
+            }
+            None => anyhow!("{error}"),
+        },
     }
 }
 
@@ -87,8 +106,6 @@ pub(crate) fn may_have_succeeded(error: &ApiError) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use kube::core::response::StatusDetails;
     use serde_json::json;
 

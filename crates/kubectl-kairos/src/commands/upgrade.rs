@@ -214,12 +214,12 @@ pub(crate) async fn run(
     arguments: &UpgradeArguments,
 ) -> anyhow::Result<ExitCode> {
     let mut requested = requested_fields(arguments)?;
+    let mut opened = None;
     if let Some(name) = arguments.artifact_name()? {
-        let mut connection = Connection::open(flags, from_build::PERMISSIONS).await?;
-        if let Some(namespace) = &arguments.artifact_namespace {
-            connection = connection.in_namespace(namespace);
-        }
-        requested["image"] = json!(from_build::pushed_image(&connection, name).await?);
+        let connection = opened.insert(Connection::open(flags, from_build::PERMISSIONS).await?);
+        let namespace = arguments.artifact_namespace.as_deref();
+        let builds = connection.in_namespace(namespace.unwrap_or(connection.namespace()));
+        requested["image"] = json!(from_build::pushed_image(&builds, name).await?);
     }
     // With an image, a dry run needs no cluster.
     if !arguments.is_latest() && print_dry_run(flags, arguments, &requested)? {
@@ -232,7 +232,10 @@ pub(crate) async fn run(
     } else {
         PERMISSIONS
     };
-    let connection = Connection::open(flags, permissions).await?;
+    let connection = match opened {
+        Some(connection) => connection.with_permissions(permissions),
+        None => Connection::open(flags, permissions).await?,
+    };
     let name = arguments.name();
     if let Some(upgrade) = find_upgrade(&connection, arguments, &requested).await? {
         if arguments.is_latest() {

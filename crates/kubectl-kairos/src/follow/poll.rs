@@ -1,5 +1,6 @@
 //! Polls an operation or a build, and tolerates outages of the API server.
 
+use std::mem;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
@@ -7,6 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use tokio::time::sleep;
 
 use crate::cluster::connection::Connection;
+use crate::cluster::explain::delay_after;
 use crate::cluster::find;
 use crate::output::terminal::note;
 use crate::render::progress::{Verbosity, changes, missing_status};
@@ -39,6 +41,8 @@ pub(crate) struct Poller<'a> {
     kind: ObjectKind,
     name: &'a str,
     last_response: Option<Instant>,
+    /// The pause before the next read.
+    pause: Duration,
     /// When the object last had a status, or else when polling started.
     last_reconciled: Instant,
     controllers: Option<ControllerCheck>,
@@ -58,6 +62,7 @@ impl<'a> Poller<'a> {
             kind,
             name,
             last_response: None,
+            pause: INTERVAL,
             last_reconciled: Instant::now(),
             controllers: None,
         }
@@ -67,12 +72,13 @@ impl<'a> Poller<'a> {
     /// is final, such as a missing permission. Later errors are final only after a long outage.
     pub(crate) async fn poll(&mut self) -> anyhow::Result<Poll> {
         if self.last_response.is_some() {
-            sleep(INTERVAL).await;
+            sleep(mem::replace(&mut self.pause, INTERVAL)).await;
         }
         let found = find::by_kind(self.connection, self.kind, self.name).await;
         let last = self.last_response;
         let found = match found {
             Err(error) if last.is_some_and(|last| last.elapsed() < MAX_OUTAGE) => {
+                self.pause = delay_after(&error, INTERVAL);
                 return Ok(Poll::Unavailable(error));
             }
             found => found?,

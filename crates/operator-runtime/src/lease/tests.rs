@@ -23,6 +23,8 @@ pub(crate) enum Network {
     /// Executes requests without responding.
     LosesAnswers,
     Down,
+    /// Rejects requests, and asks for a minute without any.
+    Throttled,
 }
 
 #[derive(Clone)]
@@ -42,6 +44,10 @@ impl Server {
             let network = *current.lock().unwrap();
             if network == Network::Down {
                 return Reply::Never;
+            }
+            if network == Network::Throttled {
+                let details = serde_json::json!({"retryAfterSeconds": 60});
+                return Reply::Json(429, serde_json::json!({"code": 429, "details": details}));
             }
             let answer = stored.lock().unwrap().serve(call).into();
             match (network, answer) {
@@ -230,6 +236,29 @@ async fn other_operators_lease_blocks_leadership() {
             .filter(|request| !request.is_read())
             .all(|request| !request.path.contains("other"))
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_after_delays_standby_but_ends_no_term() {
+    let server = Server::start();
+    let (leadership, mut holder) = server.candidate("a");
+    server.set(Network::Throttled);
+    let observe = async {
+        sleep(SECOND).await;
+        server.set(Network::Good);
+        sleep(SECOND * 58).await;
+        assert!(!leadership.is_leading());
+        sleep(SECOND * 2).await;
+        assert!(leadership.is_leading());
+        server.set(Network::Throttled);
+        sleep(renew_interval(DURATION)).await;
+        server.set(Network::Good);
+        sleep(DURATION).await;
+    };
+    tokio::select! {
+        () = observe => {}
+        loss = holder.hold() => panic!("{loss}"),
+    }
 }
 
 /// Two or three candidates and a network that changes at random: never two leaders at once.

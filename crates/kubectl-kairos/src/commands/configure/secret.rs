@@ -71,7 +71,7 @@ impl<'a> ConfigSecret<'a> {
         let parameters = PatchParams::apply(PATCH_MANAGER).force();
         let call = api.patch_metadata(&name, &parameters, &secret);
         connection
-            .call(format!("apply secret/{name}"), call)
+            .write(format!("apply secret/{name}"), "secrets", call)
             .await?;
         Ok(())
     }
