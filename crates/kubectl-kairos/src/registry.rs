@@ -2,24 +2,27 @@
 
 mod attachments;
 mod login;
+#[cfg(test)]
+pub(crate) mod mock;
 mod session;
 pub(crate) mod tags;
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use http::Method;
 use oci_spec::distribution::Reference;
+use reqwest::Url;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
 pub(crate) use attachments::{SIGNATURE_PREDICATE, referrers_tag};
 pub(crate) use session::Refusal;
-use session::Session;
+use session::{Content, Session, Unsupported};
 use tags::PUBLISHER;
 
-/// Number of tags to request per page. Registries may return fewer; quay.io returns 100.
+/// Number of tags to request per page. Quay returns only 100, and Amazon ECR rejects more.
 const PAGE_SIZE: usize = 1000;
 /// Maximum number of pages, and of tags, for one repository.
 const MAX_PAGES: usize = 1000;
@@ -41,8 +44,16 @@ pub(crate) struct Registry {
 
 #[derive(Deserialize)]
 struct Page {
+    name: Option<String>,
     /// An empty repository may have null.
     tags: Option<Vec<String>>,
+}
+
+/// Whether a page has exactly as many tags as were requested.
+#[derive(Clone, Copy, PartialEq)]
+enum Fill {
+    Full,
+    Partial,
 }
 
 impl Registry {
@@ -81,7 +92,14 @@ impl Registry {
         let image = self.image(repository);
         let failed = || format!("failed to list the tags of {image}");
         let reference: Reference = image.parse().with_context(failed)?;
-        self.read_pages(&reference).await.with_context(failed)
+        // If the tags happen to fill their last page, they do not fill one of another size.
+        for size in [PAGE_SIZE, PAGE_SIZE - 1] {
+            let tags = self.read_pages(&reference, size).await;
+            if let Some(tags) = tags.with_context(failed)? {
+                return Ok(tags.into_iter().collect());
+            }
+        }
+        Err(anyhow!("the registry gives only their first page").context(failed()))
     }
 
     /// Returns the current digest of a tag: that of its index, if it has several architectures.
@@ -102,36 +120,74 @@ impl Registry {
     }
 
     async fn resolve(&self, repository: &Reference, tag: &str) -> anyhow::Result<String> {
-        let path = format!("manifests/{tag}");
+        let url = self.session.url(repository, &format!("manifests/{tag}"))?;
         // Docker Hub counts a GET as a pull.
-        let head = self.session.request(Method::HEAD, repository, &path, 0);
-        if let Some(digest) = head.await?.digest {
-            ensure!(is_plain(&digest), "the registry has sent an invalid digest");
-            return Ok(digest);
+        let head = self.session.request(Method::HEAD, repository, &url, 0);
+        if let Some(digest) = head.await?.headers.get("docker-content-digest") {
+            let digest = digest.to_str().unwrap_or_default();
+            ensure!(is_plain(digest), "the registry has sent an invalid digest");
+            return Ok(digest.to_owned());
         }
-        let manifest = self.get(repository, &path, MAX_RESPONSE_BYTES).await?;
+        let manifest = self.get(repository, &url, MAX_RESPONSE_BYTES).await?.body;
         Ok(format!("sha256:{}", hex::encode(Sha256::digest(manifest))))
     }
 
-    async fn read_pages(&self, repository: &Reference) -> anyhow::Result<Vec<String>> {
+    /// Returns all tags, or `None` if a page is full, and the registry offers no way past it.
+    ///
+    /// The header `Link` names the next page. A registry that does not send it continues after the
+    /// tag in the parameter `last`, which others ignore, or reject as Amazon ECR does.
+    ///
+    /// <https://github.com/opencontainers/distribution-spec/blob/main/spec.md#listing-tags>
+    async fn read_pages(
+        &self,
+        repository: &Reference,
+        size: usize,
+    ) -> anyhow::Result<Option<BTreeSet<String>>> {
+        let first = format!("tags/list?n={size}");
+        let mut url = self.session.url(repository, &first)?;
         let mut tags = BTreeSet::new();
-        let mut last = String::new();
+        let mut has_links = false;
+        // What the previous page was like, if it had no link.
+        let mut unlinked = None;
         for _ in 0..MAX_PAGES {
-            let path = format!("tags/list?n={PAGE_SIZE}{last}");
-            let page = self.get(repository, &path, MAX_RESPONSE_BYTES).await?;
-            let page: Page = serde_json::from_slice(&page)
+            let content = match (
+                self.get(repository, &url, MAX_RESPONSE_BYTES).await,
+                unlinked,
+            ) {
+                (Err(error), Some(fill)) if error.is::<Unsupported>() => {
+                    return Ok((fill == Fill::Partial).then_some(tags));
+                }
+                (content, _) => content?,
+            };
+            let page = serde_json::from_slice::<Page>(&content.body)
                 .ok()
+                .filter(|page| page.name.is_some() || page.tags.is_some())
                 .context("the response is not a list of tags. Check --registry.")?;
-            let known = tags.len();
-            for tag in page.tags.into_iter().flatten().filter(|tag| is_plain(tag)) {
-                last = format!("&last={tag}");
-                tags.insert(tag);
-                ensure!(tags.len() <= MAX_TAGS, "there are more than {MAX_TAGS}");
-            }
-            // The last page is empty, or a repetition if the registry does not paginate.
-            if tags.len() == known {
-                return Ok(tags.into_iter().collect());
-            }
+            let mut page = page.tags.unwrap_or_default();
+            let fill = if page.len() == size {
+                Fill::Full
+            } else {
+                Fill::Partial
+            };
+            page.retain(|tag| is_plain(tag));
+            let (known, last) = (tags.len(), page.last().cloned());
+            tags.extend(page);
+            ensure!(tags.len() <= MAX_TAGS, "there are more than {MAX_TAGS}");
+            (url, unlinked) = match (content.next_page()?, last) {
+                // The registry has ignored `last`.
+                (_, Some(_)) if unlinked.is_some() && tags.len() == known => {
+                    return Ok((unlinked == Some(Fill::Partial)).then_some(tags));
+                }
+                (Some(next), _) => {
+                    has_links = true;
+                    (next, None)
+                }
+                (None, Some(last)) if fill == Fill::Full || !has_links => {
+                    let path = format!("{first}&last={last}");
+                    (self.session.url(repository, &path)?, Some(fill))
+                }
+                (None, _) => return Ok(Some(tags)),
+            };
         }
         bail!("there are more than {MAX_PAGES} pages")
     }
@@ -139,13 +195,12 @@ impl Registry {
     async fn get(
         &self,
         repository: &Reference,
-        path: &str,
+        url: &Url,
         max_bytes: usize,
-    ) -> anyhow::Result<Vec<u8>> {
-        let request = self
-            .session
-            .request(Method::GET, repository, path, max_bytes);
-        Ok(request.await?.body)
+    ) -> anyhow::Result<Content> {
+        self.session
+            .request(Method::GET, repository, url, max_bytes)
+            .await
     }
 }
 
@@ -166,9 +221,10 @@ fn is_plain(text: &str) -> bool {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use std::sync::{Arc, Mutex};
+mod tests {
+    use std::sync::Mutex;
 
+    use super::mock::{BUNDLES, DIGEST, Deviation, Mock, REGISTRIES, numbered_tags};
     use super::*;
     use crate::testing;
 
@@ -182,54 +238,130 @@ pub(crate) mod tests {
         }
     }
 
-    /// Starts a registry that requires a token and returns one tag per page. Its approved release
-    /// is v4.7.0. Returns its URL and a log of the requests.
-    pub(crate) async fn registry(tags: &'static [&str]) -> (String, Arc<Mutex<Vec<String>>>) {
-        let requests = Arc::new(Mutex::new(Vec::new()));
-        let log = Arc::clone(&requests);
-        let address = testing::serve(move |address, request| {
-            let path = request.split(' ').nth(1).unwrap();
-            log.lock().unwrap().push(path.to_owned());
-            if path == "/auth?scope=repository%3Akairos%2Fhadron%3Apull&service=our+registry" {
-                return ("200 OK".to_owned(), r#"{"token": "t"}"#.to_owned());
+    fn at(address: &str) -> Registry {
+        Registry::new(&format!("http://{address}/kairos"), None).unwrap()
+    }
+
+    fn mock(deviations: &'static [Deviation], tags: usize) -> Mock {
+        Mock {
+            deviations,
+            tags: numbered_tags(tags),
+            ..Mock::default()
+        }
+    }
+
+    /// Returns the names of the registries for which `works` returns `false`.
+    async fn failing(tags: usize, works: impl AsyncFn(Registry) -> bool) -> Vec<&'static str> {
+        let mut names = Vec::new();
+        for (name, deviations) in REGISTRIES {
+            if !works(at(&mock(deviations, tags).start().await)).await {
+                names.push(*name);
             }
-            if path.contains("kairos-init") {
-                let body = r#"{"name": "kairos-init", "tags": ["v4.7.0"], "token": "t"}"#;
-                let head = "200 OK\r\ndocker-content-digest: sha256:1";
-                return (head.to_owned(), body.to_owned());
-            }
-            if !request
-                .to_lowercase()
-                .contains("authorization: bearer t\r\n")
-            {
-                let realm =
-                    format!("Bearer realm=\"http://{address}/auth\",service=\"our registry\"");
-                return (format!("401 -\r\nwww-authenticate: {realm}"), String::new());
-            }
-            assert!(path.starts_with("/v2/kairos/hadron/tags/list"), "{path}");
-            let last = path.split_once("last=").map(|(_, last)| last);
-            let index = tags.iter().position(|tag| Some(*tag) == last);
-            let page = Vec::from_iter(tags.get(index.map_or(0, |index| index + 1)));
-            let body = serde_json::json!({"name": "kairos/hadron", "tags": page});
-            ("200 OK".to_owned(), body.to_string())
-        });
-        (format!("http://{}", address.await), requests)
+        }
+        names
+    }
+
+    #[tokio::test]
+    async fn every_registry_lists_all_tags() {
+        for count in [0, 1, 999, 1000, 1001, 2000] {
+            let has_all = async |registry: Registry| {
+                registry.tags("hadron").await.ok() == Some(numbered_tags(count))
+            };
+            assert_eq!(failing(count, has_all).await, [""; 0], "{count} tags");
+        }
+    }
+
+    #[tokio::test]
+    async fn every_registry_gives_digest_and_bundles() {
+        let has_all = async |registry: Registry| {
+            let digest = async |tag| registry.find_digest("hadron", tag).await.ok();
+            let bundles = registry.bundles("hadron", DIGEST).await;
+            bundles.is_ok_and(|bundles| bundles == BUNDLES.map(str::as_bytes))
+                && digest("t0000").await == Some(Some(DIGEST.to_owned()))
+                && digest("missing").await == Some(None)
+        };
+        assert_eq!(failing(1, has_all).await, [""; 0]);
+    }
+
+    #[tokio::test]
+    async fn unsigned_image_has_no_bundles() {
+        let has_none = async |registry: Registry| {
+            let bundles = registry.bundles("hadron", "sha256:2").await;
+            bundles.is_ok_and(|bundles| bundles.is_empty())
+        };
+        // Its 401 could also hide a signature.
+        assert_eq!(failing(1, has_none).await, ["Harbor 2.7"]);
     }
 
     #[tokio::test]
     async fn pagination_reuses_anonymous_token() {
-        let (address, requests) = registry(&["v1", "v2", "v3"]).await;
-        let registry = Registry::new(&format!("{address}/kairos"), None).unwrap();
-        assert_eq!(registry.tags("hadron").await.unwrap(), ["v1", "v2", "v3"]);
-        let requests = requests.lock().unwrap();
-        assert_eq!(
-            requests
-                .iter()
-                .filter(|path| path.starts_with("/auth"))
-                .count(),
-            1,
-            "{requests:?}"
-        );
+        let mock = mock(&[Deviation::MaxPage(1)], 3);
+        let tags = at(&mock.start().await).tags("hadron").await.unwrap();
+        assert_eq!(tags, mock.tags);
+        assert_eq!(mock.count("/token"), 1, "{:?}", mock.requests);
+    }
+
+    #[tokio::test]
+    async fn unreachable_page_fails_list() {
+        for deviations in [
+            &[Deviation::NoLink, Deviation::TokenAsLast],
+            &[Deviation::NoLink, Deviation::OwnParameter],
+        ] {
+            let registry = at(&mock(deviations, 1001).start().await);
+            assert!(registry.tags("hadron").await.is_err(), "{deviations:?}");
+        }
+    }
+
+    /// Lists tags whose first page has this `Link`, and whose page `?second` has this response.
+    async fn two_pages(link: &str, status: &'static str, body: &'static str) -> String {
+        let first = format!("200 OK\r\nlink: {link}");
+        let address = testing::serve(move |_, request| {
+            if request.contains("?second") {
+                (status.to_owned(), body.to_owned())
+            } else {
+                (first.clone(), r#"{"tags": ["v1"]}"#.to_owned())
+            }
+        });
+        match at(&address.await).tags("a").await {
+            Ok(tags) => tags.join(" "),
+            Err(error) => format!("{error:#}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn link_is_followed_or_fails_list() {
+        for (link, expected) in [
+            ("<?second>; rel=next", "v1 v2"),
+            ("<list?second=a,b;c> ; title=\"a\"; REL = \"Next\"", "v1 v2"),
+            ("<?a>; rel=\"prev\", <?second>; rel=\"last next\"", "v1 v2"),
+            (
+                "<?a>; rel=\"first\"\r\nlink: <?second>; rel=\"next\"",
+                "v1 v2",
+            ),
+            ("?second; rel=\"next\"", "invalid Link"),
+            ("<?second>", "invalid Link"),
+            ("<?again>; rel=next", "more than 1000 pages"),
+        ] {
+            let found = two_pages(link, "200 OK", r#"{"tags": ["v2"]}"#).await;
+            assert!(found.contains(expected), "{link}: {found}");
+        }
+    }
+
+    #[tokio::test]
+    async fn failed_page_fails_list() {
+        for (status, body, expected) in [
+            ("200 OK", r#"{"errors": []}"#, "not a list of tags"),
+            ("405 -", "", "405 Method Not Allowed"),
+            (
+                "429 -\r\nretry-after: 600",
+                "slow",
+                "slow. Try again in 600 s.",
+            ),
+            ("500 -", "oops", "oops. Try again later."),
+        ] {
+            let found = two_pages("<?second>; rel=next", status, body).await;
+            assert!(found.contains(expected), "{status}: {found}");
+        }
     }
 
     #[tokio::test]

@@ -3,11 +3,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
+#[path = "../src/registry/mock.rs"]
+mod mock;
+
 use std::fs;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use fake_apiserver::socket::{Response, read_request, serve};
+use mock::{LOGIN, Mock, REGISTRIES, numbered_tags};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Value, json};
@@ -17,8 +21,6 @@ use tokio::process::Command;
 use tokio_rustls::TlsAcceptor;
 
 const TAG: &str = "v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1";
-/// `ann:secret` in Base64.
-const LOGIN: &str = "YW5uOnNlY3JldA==";
 const BASIC: &str = "Basic realm=\"r\"";
 
 /// Acts as an API server with one node and as a registry that requires a password.
@@ -235,6 +237,74 @@ async fn password_stays_off_token_service_without_tls() {
     };
     let error = error.unwrap();
     assert!(error.contains("token service has no TLS"), "{error}");
+}
+
+/// Runs `images` for a registry without TLS, with or without the password, and returns its output.
+async fn images_at(address: &str, has_login: bool) -> String {
+    let home = tempfile::tempdir().unwrap();
+    start_servers(home.path()).await;
+    if has_login {
+        let config = json!({"auths": {address: {"auth": LOGIN}}});
+        fs::write(home.path().join("config.json"), config.to_string()).unwrap();
+    }
+    let output = Command::new(env!("CARGO_BIN_EXE_kubectl-kairos"))
+        .args(["images", "--kubeconfig=kubeconfig"])
+        .arg(format!("--registry=http://{address}/kairos"))
+        .current_dir(home.path())
+        .env_clear()
+        .env("DOCKER_CONFIG", home.path())
+        .output();
+    let output = output.await.unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+#[tokio::test]
+async fn private_repository_of_every_registry_needs_login() {
+    let mut failures = Vec::new();
+    for (name, deviations) in REGISTRIES {
+        let mock = Mock {
+            deviations,
+            tags: [numbered_tags(1100), vec![TAG.to_owned()]].concat(),
+            is_private: true,
+            ..Mock::default()
+        };
+        let address = mock.start().await;
+        for (has_login, expected) in [(true, TAG), (false, "Run `docker login")] {
+            let output = images_at(&address, has_login).await;
+            if !output.contains(expected) {
+                failures.push(format!("{name}: {output}"));
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[tokio::test]
+async fn credentials_follow_no_link_or_redirect() {
+    for head in [
+        "200 OK\r\nlink: <http://OTHER/page>; rel=next",
+        "307 -\r\nlocation: http://OTHER/page",
+    ] {
+        let received = Arc::new(Mutex::new(String::new()));
+        let log = Arc::clone(&received);
+        let other = serve(move |address, request| {
+            log.lock().unwrap().push_str(request);
+            let challenge = format!("www-authenticate: Bearer realm=\"http://{address}/token\"");
+            Response::Whole(format!("401 -\r\n{challenge}"), String::new())
+        });
+        let head = head.replace("OTHER", &other.await);
+        let registry = serve(move |_, request| {
+            if request.contains(LOGIN) {
+                Response::Whole(head.clone(), json!({"tags": [TAG]}).to_string())
+            } else {
+                respond(request, BASIC)
+            }
+        });
+        let output = images_at(&registry.await, true).await;
+        assert!(output.contains("failed to"), "{output}");
+        assert!(!output.contains("rejected your credentials"), "{output}");
+        assert!(!received.lock().unwrap().contains("authorization"));
+    }
 }
 
 /// Accepts the request of an HTTP or a SOCKS client for a tunnel, and returns its destination.

@@ -172,12 +172,20 @@ pub(crate) async fn run(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::registry::mock::Mock;
     use crate::registry::tags::tests::node;
-    use crate::registry::tests::registry;
+
+    /// Starts a registry with these tags, and returns its URL.
+    async fn registry(tags: &[&str]) -> String {
+        let mut mock = Mock::default();
+        mock.tags.extend(tags.iter().copied().map(str::to_owned));
+        mock.tags.sort();
+        format!("http://{}", mock.start().await)
+    }
 
     #[tokio::test]
     async fn search_finds_newest_images_per_system() {
-        let (address, _) = registry(&[
+        let address = registry(&[
             "v0.6.3-standard-amd64-generic-v4.4.0-k3s-v1.37.1-k3s1",
             "v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.37.2-k3s1",
             "v0.6.3-standard-amd64-generic-v4.7.0-k3s-v1.36.5-k3s1",
@@ -216,7 +224,7 @@ mod tests {
 
     #[tokio::test]
     async fn empty_result_has_reason() {
-        let (address, _) = registry(&[]).await;
+        let address = registry(&[]).await;
         let registry = Registry::new(&format!("{address}/kairos"), None).unwrap();
         let node = node("worker-1", ["hadron", "v0.5.1"], "v4.3.0", "v1.36.3-k3s1");
         for (nodes, expected) in [(vec![], "has no nodes"), (vec![node], "has no tags")] {

@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use oci_spec::distribution::Reference;
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::{Registry, is_plain, unless_missing};
+use super::session::{Content, Unsupported};
+use super::{MAX_PAGES, Registry, is_plain, unless_missing};
 
 /// What `cosign sign` states. Any other predicate is a statement about the image, such as the
 /// result of a scan.
@@ -30,6 +31,14 @@ const MAX_TIME: Duration = Duration::from_secs(30);
 struct Manifest {
     manifests: Option<Vec<Descriptor>>,
     layers: Option<Vec<Descriptor>>,
+}
+
+impl Manifest {
+    fn parse(content: &Content, path: &str) -> anyhow::Result<Self> {
+        serde_json::from_slice(&content.body)
+            .ok()
+            .with_context(|| format!("{path} is not a manifest"))
+    }
 }
 
 #[derive(Deserialize)]
@@ -79,17 +88,10 @@ impl Registry {
                 format!("manifests/{}", referrers_tag(digest)),
                 format!("referrers/{digest}"),
             ] {
-                match unless_missing(self.manifest(&repository, &path, MAX_INDEX_BYTES).await) {
-                    Ok(Some(index)) => attachments.extend(index.manifests.unwrap_or_default()),
-                    Ok(None) => {}
-                    Err(error) => errors.push(error),
-                }
+                let listed = self.list(&repository, &path, &mut attachments).await;
+                errors.extend(listed.err());
             }
-            let mut known = BTreeSet::new();
-            attachments.retain(|entry: &Descriptor| known.insert(entry.digest.clone()));
-            // Daily scan reports must not crowd the signature out.
-            attachments.sort_by_key(Descriptor::is_attestation);
-            for attachment in attachments.iter().take(MAX_ATTACHMENTS) {
+            for attachment in &attachments {
                 match self.bundle(&repository, attachment).await {
                     Ok(bundle) => bundles.extend(bundle),
                     Err(error) => errors.push(error),
@@ -108,6 +110,35 @@ impl Registry {
         }
     }
 
+    /// Adds the entries on all pages of an index, as far as [`MAX_ATTACHMENTS`] has room for them.
+    async fn list(
+        &self,
+        repository: &Reference,
+        path: &str,
+        attachments: &mut Vec<Descriptor>,
+    ) -> anyhow::Result<()> {
+        let url = self.session.url(repository, path)?;
+        let mut page = match unless_missing(self.get(repository, &url, MAX_INDEX_BYTES).await) {
+            Ok(Some(page)) => page,
+            Err(error) if !error.is::<Unsupported>() => return Err(error),
+            // Not every registry without the referrers API answers with 404.
+            Ok(None) | Err(_) => return Ok(()),
+        };
+        for _ in 0..MAX_PAGES {
+            attachments.extend(Manifest::parse(&page, path)?.manifests.unwrap_or_default());
+            let mut known = BTreeSet::new();
+            attachments.retain(|entry| known.insert(entry.digest.clone()));
+            // Daily scan reports must not crowd the signature out.
+            attachments.sort_by_key(Descriptor::is_attestation);
+            attachments.truncate(MAX_ATTACHMENTS);
+            let Some(next) = page.next_page()? else {
+                return Ok(());
+            };
+            page = self.get(repository, &next, MAX_INDEX_BYTES).await?;
+        }
+        bail!("{path} has more than {MAX_PAGES} pages")
+    }
+
     /// Returns `None` for another kind of attachment. The type in the index is not used, because
     /// some registries and tools get it wrong.
     async fn bundle(
@@ -115,10 +146,12 @@ impl Registry {
         repository: &Reference,
         attachment: &Descriptor,
     ) -> anyhow::Result<Option<Vec<u8>>> {
+        let get = async |path: &str| {
+            let url = self.session.url(repository, path)?;
+            self.get(repository, &url, MAX_ATTACHMENT_BYTES).await
+        };
         let path = attachment.path("manifests")?;
-        let manifest = self
-            .manifest(repository, &path, MAX_ATTACHMENT_BYTES)
-            .await?;
+        let manifest = Manifest::parse(&get(&path).await?, &path)?;
         let layer = manifest.layers.into_iter().flatten().find(|layer| {
             let media_type = layer.media_type.as_deref();
             media_type.is_some_and(|name| name.starts_with(BUNDLE_TYPE))
@@ -126,21 +159,7 @@ impl Registry {
         let Some(layer) = layer else {
             return Ok(None);
         };
-        let path = layer.path("blobs")?;
-        Ok(Some(
-            self.get(repository, &path, MAX_ATTACHMENT_BYTES).await?,
-        ))
-    }
-
-    async fn manifest(
-        &self,
-        repository: &Reference,
-        path: &str,
-        max_bytes: usize,
-    ) -> anyhow::Result<Manifest> {
-        serde_json::from_slice(&self.get(repository, path, max_bytes).await?)
-            .ok()
-            .with_context(|| format!("{path} is not a manifest"))
+        Ok(Some(get(&layer.path("blobs")?).await?.body))
     }
 }
 

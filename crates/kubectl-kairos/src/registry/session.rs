@@ -1,8 +1,9 @@
 //! Authenticated requests to a registry, each with a limit for its time and for its response. They
 //! honor `HTTPS_PROXY`, `NO_PROXY` and the CA certificates of the system.
 //!
-//! The crate oci-client does not fit, because it reads responses of any size into memory, and sends
-//! the password to any token service.
+//! The crate oci-client would replace little of this. It does not retry, limits no response, hides
+//! whether a page of tags is the last, and rejects a token service on another origin, as GitLab has
+//! one, unless the caller has read the challenge itself.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,12 +12,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use http::{Method, StatusCode, header};
+use http::{HeaderMap, Method, StatusCode, header};
 use oci_spec::distribution::Reference;
 use operator_runtime::names::truncate;
+use operator_runtime::retry::{Retries, requested_delay};
 use reqwest::{Certificate, Client, RequestBuilder, Response, Url};
 use serde::Deserialize;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::MAX_ERROR_BYTES;
 use super::login::Login;
@@ -24,7 +26,7 @@ use crate::cluster::connection::USER_AGENT;
 use crate::files::read_text;
 use crate::output::text::one_line;
 
-/// Timeout of one request, including authentication.
+/// Timeout of one request, including authentication and retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of a token or an error.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
@@ -43,11 +45,41 @@ pub(crate) enum Refusal {
     Denied(String),
 }
 
+/// The error of a registry that does not implement an endpoint or a parameter.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Unsupported(String);
+
 /// A successful response.
 pub(super) struct Content {
-    /// The header `Docker-Content-Digest`.
-    pub digest: Option<String>,
+    /// After redirects.
+    url: Url,
+    pub headers: HeaderMap,
     pub body: Vec<u8>,
+}
+
+impl Content {
+    /// Returns the target of the header `Link: <TARGET>; rel="next"`. A header that cannot be
+    /// parsed is an error, because it may name a further page.
+    pub(super) fn next_page(&self) -> anyhow::Result<Option<Url>> {
+        const INVALID: &str = "the registry has sent an invalid Link header";
+        for value in self.headers.get_all(header::LINK) {
+            let value = String::from_utf8_lossy(value.as_bytes());
+            for link in value.strip_prefix('<').context(INVALID)?.split('<') {
+                let (target, parameters) = link.split_once('>').context(INVALID)?;
+                let (_, relations) = parameters
+                    .split([';', ','])
+                    .filter_map(|parameter| parameter.split_once('='))
+                    .find(|(name, _)| name.trim().eq_ignore_ascii_case("rel"))
+                    .context(INVALID)?;
+                let mut relations = relations.split([' ', '"']);
+                if relations.any(|relation| relation.eq_ignore_ascii_case("next")) {
+                    return self.url.join(target).map(Some).context(INVALID);
+                }
+            }
+        }
+        Ok(None)
+    }
 }
 
 pub(super) struct Session {
@@ -61,6 +93,15 @@ pub(super) struct Session {
 struct Grant {
     login: Login,
     scheme: Scheme,
+}
+
+impl Grant {
+    fn anonymous() -> Self {
+        Self {
+            login: Login::Unusable("the registry does not say how to log in".to_owned()),
+            scheme: Scheme::Anonymous,
+        }
+    }
 }
 
 enum Scheme {
@@ -105,40 +146,70 @@ impl Session {
         })
     }
 
-    /// Requests a path below the repository, and reads at most `max_bytes`. The error includes its
-    /// remedy.
+    /// Returns the URL of a path below the repository.
+    pub(super) fn url(&self, repository: &Reference, path: &str) -> anyhow::Result<Url> {
+        let path = format!("{}/{path}", repository.repository());
+        Ok(self.root(repository)?.join(&path)?)
+    }
+
+    fn root(&self, repository: &Reference) -> anyhow::Result<Url> {
+        let scheme = if self.has_tls { "https" } else { "http" };
+        Ok(format!("{scheme}://{}/v2/", repository.resolve_registry()).parse()?)
+    }
+
+    /// Sends a request for the repository, and reads at most `max_bytes`. The error includes its
+    /// remedy. Another server, to which a link or a redirect leads, gets no credentials, and its
+    /// challenge is ignored.
     pub(super) async fn request(
         &self,
         method: Method,
         repository: &Reference,
-        path: &str,
+        url: &Url,
         max_bytes: usize,
     ) -> anyhow::Result<Content> {
-        let url = self.url(repository, &format!("{}/{path}", repository.repository()));
-        let send = async |grant: &Grant| {
-            let request = self.client.request(method.clone(), &url);
+        let retries = Retries::within(REQUEST_TIMEOUT);
+        let root = self.root(repository)?;
+        let attempt = async |grant: &Grant| {
+            let request = self.client.request(method.clone(), url.clone());
             let request = request.header(header::ACCEPT, ACCEPT);
-            send(match &grant.scheme {
+            let request = match &grant.scheme {
+                _ if url.origin() != root.origin() => request,
                 Scheme::Anonymous => request,
                 Scheme::Basic => with_password(request, &grant.login),
                 Scheme::Bearer(token) => request.bearer_auth(token),
-            })
-            .await
+            };
+            let response = send(request, retries).await?;
+            let is_own = [url, response.url()].map(Url::origin) == [root.origin(), root.origin()];
+            ensure!(
+                is_own || response.status() != StatusCode::UNAUTHORIZED,
+                "the registry refers to another server, which requires a login. Name that server \
+                 in --registry."
+            );
+            Ok(response)
         };
         let request = async {
             let known = self.grants.borrow().get(repository.repository()).cloned();
-            if let Some(grant) = known {
-                let response = send(&grant).await?;
-                // Otherwise, the token may have expired.
-                if response.status() != StatusCode::UNAUTHORIZED {
-                    return read(response, repository, &grant.login, max_bytes).await;
+            let is_first = known.is_none();
+            let grant = known.unwrap_or_else(|| Rc::new(Grant::anonymous()));
+            let response = attempt(&grant).await?;
+            let has_challenge = response.headers().contains_key(header::WWW_AUTHENTICATE);
+            let challenger = match response.status() {
+                StatusCode::UNAUTHORIZED if has_challenge => response,
+                // Some registries hide a private repository, and only `/v2/` has a challenge.
+                status @ (StatusCode::UNAUTHORIZED
+                | StatusCode::FORBIDDEN
+                | StatusCode::NOT_FOUND)
+                    if is_first || status == StatusCode::UNAUTHORIZED =>
+                {
+                    send(self.client.get(root.clone()), retries).await?
                 }
-            }
-            let grant = Rc::new(self.log_in(repository).await?);
+                _ => return read(response, repository, &grant.login, max_bytes).await,
+            };
+            let grant = Rc::new(self.log_in(repository, &challenger, retries).await?);
             self.grants
                 .borrow_mut()
                 .insert(repository.repository().to_owned(), Rc::clone(&grant));
-            read(send(&grant).await?, repository, &grant.login, max_bytes).await
+            read(attempt(&grant).await?, repository, &grant.login, max_bytes).await
         };
         timeout(REQUEST_TIMEOUT, Box::pin(request))
             .await
@@ -146,15 +217,19 @@ impl Session {
             .with_context(|| format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))?
     }
 
-    fn url(&self, repository: &Reference, path: &str) -> String {
-        let scheme = if self.has_tls { "https" } else { "http" };
-        format!("{scheme}://{}/v2/{path}", repository.resolve_registry())
-    }
-
+    /// Answers the challenge in a response.
+    ///
     /// <https://distribution.github.io/distribution/spec/auth/token/>
-    async fn log_in(&self, repository: &Reference) -> anyhow::Result<Grant> {
+    async fn log_in(
+        &self,
+        repository: &Reference,
+        response: &Response,
+        retries: Retries,
+    ) -> anyhow::Result<Grant> {
+        if !response.headers().contains_key(header::WWW_AUTHENTICATE) {
+            return Ok(Grant::anonymous());
+        }
         let login = Login::find(repository.resolve_registry());
-        let response = send(self.client.get(self.url(repository, ""))).await?;
         let challenges: Vec<_> = response
             .headers()
             .get_all(header::WWW_AUTHENTICATE)
@@ -173,11 +248,7 @@ impl Session {
             Some(value.to_unescaped())
         };
         let Some(realm) = parameter("realm") else {
-            let scheme = if response.headers().contains_key(header::WWW_AUTHENTICATE) {
-                Scheme::Basic
-            } else {
-                Scheme::Anonymous
-            };
+            let scheme = Scheme::Basic;
             return Ok(Grant { login, scheme });
         };
         let realm = Url::parse(&realm).context("the registry names an invalid token service")?;
@@ -188,12 +259,15 @@ impl Session {
             "the registry's token service has no TLS, so your password was not sent. Ask the \
              registry's administrator to name the service with https://."
         );
-        let scope = format!("repository:{}:pull", repository.repository());
-        let request = self
-            .client
-            .get(realm)
-            .query(&[("scope", Some(scope)), ("service", parameter("service"))]);
-        let response = send(with_password(request, &login)).await?;
+        // Azure lists tags only with another action. For `/v2/`, GHCR names an example.
+        let scopes = match parameter("scope") {
+            Some(scopes) if response.url().path() != "/v2/" => scopes,
+            _ => format!("repository:{}:pull", repository.repository()),
+        };
+        let scopes: Vec<_> = scopes.split(' ').map(|scope| ("scope", scope)).collect();
+        let service = [("service", parameter("service"))];
+        let request = self.client.get(realm).query(&scopes).query(&service);
+        let response = send(with_password(request, &login), retries).await?;
         // A missing token service must not count as a missing tag, which would withdraw a release.
         ensure!(
             response.status() != StatusCode::NOT_FOUND,
@@ -217,8 +291,18 @@ fn with_password(request: RequestBuilder, login: &Login) -> RequestBuilder {
     }
 }
 
-async fn send(request: RequestBuilder) -> anyhow::Result<Response> {
-    request.send().await.map_err(explain_network)
+/// Sends a request, and repeats it while the registry is busy.
+async fn send(request: RequestBuilder, mut retries: Retries) -> anyhow::Result<Response> {
+    loop {
+        let sent = Instant::now();
+        let attempt = request.try_clone();
+        let attempt = attempt.context("the registry has sent an invalid token or URL")?;
+        let response = attempt.send().await.map_err(explain_network)?;
+        let delay = requested_delay(response.headers());
+        if !retries.wait(sent, response.status(), delay).await {
+            return Ok(response);
+        }
+    }
 }
 
 fn explain_network(error: reqwest::Error) -> anyhow::Error {
@@ -238,26 +322,26 @@ async fn read(
     max_bytes: usize,
 ) -> anyhow::Result<Content> {
     let status = response.status();
+    let (url, headers) = (response.url().clone(), response.headers().clone());
     if status == StatusCode::OK {
-        let digest = response
-            .headers()
-            .get("docker-content-digest")
-            .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         let body = read_body(response, max_bytes).await?;
-        return Ok(Content { digest, body });
+        return Ok(Content { url, headers, body });
     }
     let body = read_body(response, MAX_MESSAGE_BYTES).await;
     let text = one_line(&String::from_utf8_lossy(&body.unwrap_or_default()));
     let cause = format!("{status} {}", truncate(text.trim(), MAX_ERROR_BYTES));
-    let message = format!("{}. Check --registry.", cause.trim_end());
-    match status {
-        StatusCode::UNAUTHORIZED => bail!(Refusal::Denied(
-            login.explain_rejection(repository.resolve_registry())
-        )),
-        StatusCode::FORBIDDEN => bail!(Refusal::Denied(message)),
-        StatusCode::NOT_FOUND => bail!(Refusal::NotFound(message)),
-        _ => bail!(message),
-    }
+    let cause = cause.trim_end().trim_end_matches('.');
+    let message = format!("{cause}. Check --registry.");
+    let rejection = login.explain_rejection(repository.resolve_registry());
+    Err(match (status.as_u16(), requested_delay(&headers)) {
+        (401, _) => Refusal::Denied(rejection).into(),
+        (403, _) => Refusal::Denied(format!("{message} Otherwise, {rejection}")).into(),
+        (404, _) => Refusal::NotFound(message).into(),
+        (400 | 405 | 406 | 501, _) => Unsupported(message).into(),
+        (429 | 500.., Some(delay)) => anyhow!("{cause}. Try again in {} s.", delay.as_secs()),
+        (429 | 500.., None) => anyhow!("{cause}. Try again later."),
+        _ => anyhow!(message),
+    })
 }
 
 async fn read_body(mut response: Response, max_bytes: usize) -> anyhow::Result<Vec<u8>> {

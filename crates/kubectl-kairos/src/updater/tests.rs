@@ -155,7 +155,9 @@ impl World {
             .collect();
         let not_found = json!({"errors": [{"code": "MANIFEST_UNKNOWN", "message": "unknown"}]});
         let (head, body) = match path.split_once("/manifests/") {
-            _ if self.broken.is_some_and(|part| path.contains(part)) => ("503 -".into(), json!({})),
+            _ if self.broken.is_some_and(|part| path.contains(part)) => {
+                ("503 -\r\nretry-after: 3600".into(), json!({}))
+            }
             Some((_, tag)) => match tags.get(tag) {
                 Some(digest) => (
                     format!("200 OK\r\ndocker-content-digest: {digest}"),

@@ -95,7 +95,8 @@ impl Publisher {
         let (tags, releases): (Vec<String>, Vec<&Release>) = versions.chain(stable).unzip();
         let head = match path.split_once("/manifests/") {
             _ if self.is_down => {
-                return "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\n\r\n".to_owned();
+                let head = "503 Service Unavailable\r\nretry-after: 3600";
+                return format!("HTTP/1.1 {head}\r\nconnection: close\r\n\r\n");
             }
             None => "200 OK".to_owned(),
             Some((_, tag)) => match tags.iter().position(|known| known == tag) {
