@@ -2,4 +2,5 @@
 
 pub(crate) mod pod_logs;
 pub(crate) mod poll;
+mod printed;
 pub(crate) mod watch;

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
+use std::collections::VecDeque;
 use std::fs;
 use std::process::Command;
 
@@ -22,9 +23,13 @@ struct Output {
 
 /// Runs the plugin. `respond` gets the path and query of each request, and returns the body.
 fn kairos(args: &str, mut respond: impl FnMut(&str) -> String + Send + 'static) -> Output {
+    kairos_with(args, move |path| Response::ok(respond(path)))
+}
+
+/// Like [`kairos`], for responses with any status.
+fn kairos_with(args: &str, mut respond: impl FnMut(&str) -> Response + Send + 'static) -> Output {
     let runtime = Runtime::new().unwrap();
-    let respond =
-        move |_: &str, request: &str| Response::ok(respond(request.split(' ').nth(1).unwrap()));
+    let respond = move |_: &str, request: &str| respond(request.split(' ').nth(1).unwrap());
     let server = format!("http://{}", runtime.block_on(serve(respond)));
     let kubeconfig = tempfile::NamedTempFile::new().unwrap();
     let config = json!({
@@ -133,6 +138,84 @@ fn empty_or_missing_logs_are_explained() {
                     was deleted. See `kubectl kairos status nodeop/op`.\n";
     assert_eq!(missing.stderr, expected);
     assert_eq!(missing.code, Some(1));
+}
+
+/// What the kubelet does with one request for a log. Each word of the text is a line, as
+/// `SECOND:TEXT`.
+#[derive(Clone, Copy)]
+enum Stream {
+    /// The connection breaks in the middle of a further line.
+    Breaks(&'static str),
+    /// The response ends in order. The container runs until the last stream has been read.
+    Ends(&'static str),
+    Fails,
+}
+
+/// Follows the log of a command, and returns its lines as words, with the rest of the output.
+fn follow(streams: &[Stream]) -> (String, Output) {
+    let mut streams: VecDeque<Stream> = streams.iter().copied().collect();
+    let output = kairos_with("logs nodeop/op -f", move |path| {
+        if !path.contains("/log?") {
+            let state = if streams.is_empty() {
+                "terminated"
+            } else {
+                "running"
+            };
+            return Response::ok(silent_command(path).replace("terminated", state));
+        }
+        let lines = |words: &str| -> String {
+            let line = |word: &str| match word.split_once(':').unwrap() {
+                (second, text) if path.contains("timestamps=true") => {
+                    format!("2026-12-24T00:00:0{second}.000000000Z {text}\n")
+                }
+                (_, text) => format!("{text}\n"),
+            };
+            words.split_whitespace().map(line).collect()
+        };
+        match streams.pop_front() {
+            Some(Stream::Ends(words)) => Response::ok(lines(words)),
+            Some(Stream::Breaks(words)) => {
+                // The last chunk is missing.
+                let chunk = lines(words) + "20";
+                let status = "200 OK\r\ntransfer-encoding: chunked".to_owned();
+                Response::Whole(status, format!("{:x}\r\n{chunk}\r\n", chunk.len()))
+            }
+            Some(Stream::Fails) | None => Response::Whole("500 -".to_owned(), String::new()),
+        }
+    });
+    let words = output.stdout.replace("worker-1: ", "").replace('\n', " ");
+    (words.trim_end().to_owned(), output)
+}
+
+#[test]
+fn reopened_log_has_every_line_once() {
+    use Stream::{Breaks, Ends, Fails};
+    let cases: [(&[Stream], &str); 7] = [
+        (&[Breaks("1:a 2:b"), Ends("1:a 2:b 3:c")], "a b c"),
+        // The log has rotated while it was followed.
+        (&[Breaks("1:a 2:b 3:c"), Ends("3:c 4:error")], "a b c error"),
+        (&[Breaks("1:a 2:a"), Ends("2:a 3:a")], "a a a"),
+        // A runtime may give several lines one time, and stamps stdout and stderr separately.
+        (&[Breaks("1:a 1:a"), Ends("1:a 1:a 1:a")], "a a a"),
+        (&[Breaks("1:a 3:b"), Ends("1:a 3:b 2:c")], "a b c"),
+        // The kubelet restarts.
+        (&[Ends("1:a"), Fails, Ends("1:a 2:b")], "a b"),
+        (&[Breaks("1:a 2:b"), Breaks("1:a"), Ends("1:a 2:b")], "a b"),
+    ];
+    let found = cases.map(|(streams, _)| {
+        let (words, output) = follow(streams);
+        (words + &output.stderr, output.code)
+    });
+    assert_eq!(found, cases.map(|(_, words)| (words.to_owned(), Some(0))));
+}
+
+#[test]
+fn rotation_between_streams_is_reported() {
+    for (second, expected) in [("5:error", "a b error"), ("", "a b")] {
+        let (words, output) = follow(&[Stream::Breaks("1:a 2:b"), Stream::Ends(second)]);
+        assert_eq!(words, expected);
+        assert!(output.stderr.contains("may be missing"), "{output:?}");
+    }
 }
 
 #[test]

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
 use std::time::Duration;
+use std::{io, mem};
 
+use anyhow::anyhow;
 use api_types::PodExt as _;
 use api_types::names::{CONTAINER_NAME, LABEL_NODEOP};
 use futures::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, Stream, StreamExt as _};
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, LogParams};
 use kube::{Api, ResourceExt as _};
 use operator_runtime::names::cut_with_hash;
@@ -15,7 +18,9 @@ use operator_runtime::untrusted;
 use tokio::time::sleep;
 
 use crate::cluster::connection::Connection;
+use crate::cluster::explain::{Inaccessible, delay_after};
 use crate::cluster::find;
+use crate::follow::printed::Printed;
 use crate::output::terminal::{note, print};
 use crate::state::artifact::Artifact;
 use crate::state::object::{Object, ObjectKind};
@@ -113,6 +118,7 @@ pub(crate) async fn node_sources(
     let mut pods = Vec::new();
     for some in jobs.chunks(MAX_JOBS_PER_LIST) {
         let selector = format!("{LABEL_JOB} in ({})", some.join(","));
+        let selector = ListParams::default().labels(&selector);
         pods.extend(list_pods(connection, &selector).await?);
     }
     Ok(command_sources(operation, &pods))
@@ -133,14 +139,14 @@ fn command_sources(operation: &Operation, pods: &[Pod]) -> Vec<Source> {
 
 async fn pods_of(connection: &Connection, node_op: &str) -> anyhow::Result<Vec<Pod>> {
     let label = cut_with_hash(node_op, MAX_LABEL_BYTES);
-    list_pods(connection, &format!("{LABEL_NODEOP}={label}")).await
+    let selector = ListParams::default().labels(&format!("{LABEL_NODEOP}={label}"));
+    list_pods(connection, &selector).await
 }
 
-async fn list_pods(connection: &Connection, selector: &str) -> anyhow::Result<Vec<Pod>> {
-    let selector = ListParams::default().labels(selector);
+async fn list_pods(connection: &Connection, selector: &ListParams) -> anyhow::Result<Vec<Pod>> {
     let api: Api<Pod> = connection.api();
     connection
-        .call("list Pods", untrusted::list(&api, &selector))
+        .call("list Pods", untrusted::list(&api, selector))
         .await
 }
 
@@ -218,7 +224,7 @@ fn open_ahead(
     sources
         .map(move |source| async move {
             let opened = open(connection, &source, Mode::Snapshot).await;
-            (source, opened.ok())
+            (source, opened.ok().flatten())
         })
         .buffered(MAX_OPENED)
 }
@@ -228,19 +234,22 @@ pub(crate) async fn follow(connection: &Connection, source: &Source) -> anyhow::
     print_log(connection, source, Mode::Follow, None).await
 }
 
-async fn open(connection: &Connection, source: &Source, mode: Mode) -> anyhow::Result<Log> {
+/// Returns `None` if the Pod does not exist.
+async fn open(connection: &Connection, source: &Source, mode: Mode) -> anyhow::Result<Option<Log>> {
     let api: Api<Pod> = connection.api();
     let parameters = LogParams {
         container: Some(source.container.clone()),
         follow: mode == Mode::Follow,
+        timestamps: true,
         ..LogParams::default()
     };
     let what = format!("read the log of Pod {}", source.pod);
     let call = api.log_stream(&source.pod, &parameters);
-    Ok(Box::pin(connection.call(what, call).await?))
+    let log = connection.call_if_exists(what, call).await?;
+    Ok(log.map(|log| Box::pin(log) as Log))
 }
 
-/// Prints a log, and reopens it if the stream breaks. Fails only if stdout cannot be written.
+/// Prints a log, and reopens it if the stream stops early. Fails only if stdout cannot be written.
 async fn print_log(
     connection: &Connection,
     source: &Source,
@@ -248,46 +257,98 @@ async fn print_log(
     mut opened: Option<Log>,
 ) -> anyhow::Result<Outcome> {
     let Source { prefix, pod, .. } = source;
-    let mut printed = 0_u64;
+    let mut printed = Printed::default();
+    let mut outcome = Outcome::Empty;
     let mut reconnects = 0;
+    let mut has_ended = false;
     let error = loop {
-        let mut stream = match opened.take() {
-            Some(stream) => stream,
-            None => match open(connection, source, mode).await {
-                Ok(stream) => stream,
-                Err(error) => break error,
-            },
+        let log = match opened.take() {
+            Some(log) => Ok(Some(log)),
+            None => open(connection, source, mode).await,
         };
-        let mut read = 0;
-        let error = loop {
-            let mut line = Vec::new();
-            match (&mut stream)
-                .take(MAX_LINE_BYTES)
-                .read_until(b'\n', &mut line)
-                .await
-            {
-                Ok(0) if printed == 0 => return Ok(Outcome::Empty),
-                Ok(0) => return Ok(Outcome::Printed),
-                Ok(_) => read += 1,
-                Err(error) => break error,
+        let error = match log {
+            // The status of the Pod was only late in showing the exit.
+            Ok(None) if has_ended => return Ok(outcome),
+            Ok(None) => break anyhow!("failed to read the log of Pod {pod}: it was deleted"),
+            Err(error) if reconnects == 0 => break error,
+            Err(error) => {
+                has_ended = false;
+                error
             }
-            // A reopened log starts from the beginning.
-            if read > printed {
-                let line = String::from_utf8_lossy(&line);
-                print(&[format!("{prefix}: {}", line.trim_end_matches(['\r', '\n']))])?;
-                printed = read;
-                reconnects = 0;
+            Ok(Some(log)) => {
+                let (has_output, end) = print_new_lines(log, prefix, &mut printed).await?;
+                if has_output {
+                    (outcome, reconnects) = (Outcome::Printed, 0);
+                }
+                has_ended = end.is_ok();
+                // The API server also ends a stream in order if it loses the kubelet.
+                if has_ended
+                    && (mode == Mode::Snapshot || !may_be_running(connection, source).await)
+                {
+                    return Ok(outcome);
+                }
+                end.map_or_else(anyhow::Error::new, |()| anyhow!("it keeps ending early"))
+                    .context(format!("failed to read the log of Pod {pod}"))
             }
         };
         reconnects += 1;
         if mode == Mode::Snapshot || reconnects > MAX_RECONNECTS {
-            break anyhow::Error::new(error)
-                .context(format!("failed to read the log of Pod {pod}"));
+            break error;
         }
-        sleep(RECONNECT_DELAY).await;
+        sleep(delay_after(&error, RECONNECT_DELAY)).await;
     };
     note(&format!("{prefix}: {error:#}"));
     Ok(Outcome::Unreadable)
+}
+
+/// Prints the new lines of one stream. Returns whether there were any, and how the stream has
+/// ended. Fails only if stdout cannot be written.
+async fn print_new_lines(
+    mut log: Log,
+    prefix: &str,
+    printed: &mut Printed,
+) -> anyhow::Result<(bool, io::Result<()>)> {
+    let (mut is_first, mut has_output) = (true, false);
+    loop {
+        let mut line = Vec::new();
+        let mut limited = (&mut log).take(MAX_LINE_BYTES);
+        if let Err(error) = limited.read_until(b'\n', &mut line).await {
+            return Ok((has_output, Err(error)));
+        }
+        if mem::take(&mut is_first) && !printed.rewind(&line) {
+            note(&format!(
+                "{prefix}: warning: the node has rotated the log, so lines may be missing here"
+            ));
+        }
+        if line.is_empty() {
+            return Ok((has_output, Ok(())));
+        }
+        if printed.advance(&line) {
+            let line = String::from_utf8_lossy(&line);
+            let text = match line.split_once(' ') {
+                Some((time, text)) if time.parse::<Timestamp>().is_ok() => text,
+                // The rest of a line that was split.
+                _ => &line,
+            };
+            print(&[format!("{prefix}: {}", text.trim_end_matches(['\r', '\n']))])?;
+            has_output = true;
+        }
+    }
+}
+
+/// Returns `true` if the container runs, or if the API server cannot tell at the moment.
+async fn may_be_running(connection: &Connection, source: &Source) -> bool {
+    // List instead of get, so that users of the plugin need no permission to get a Pod.
+    let named = ListParams::default().fields(&format!("metadata.name={}", source.pod));
+    match list_pods(connection, &named).await {
+        Ok(pods) => pods
+            .iter()
+            .filter(|pod| source.pod_uid.is_none() || pod.metadata.uid == source.pod_uid)
+            .flat_map(Pod::statuses)
+            .filter(|container| container.name == source.container)
+            .any(|container| container.state.iter().any(|state| state.running.is_some())),
+        Err(error) => !error.is::<Inaccessible>(),
+    }
 }
 
 /// Returns the node and Pod of each command that has started, oldest first. A node has several Pods
