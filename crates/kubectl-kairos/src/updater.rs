@@ -119,7 +119,7 @@ pub(crate) async fn plan(
     let mut plan = plan::decide(upgrade, stage, lookup, &command("status"), now);
     if stage == Stage::Completed && plan.action == Action::Keep {
         // Only name these nodes, because an administrator may have rolled them back on purpose.
-        let nodes = nodes::for_operation(connection, upgrade).await;
+        let nodes = nodes::all(connection).await;
         let drift = summary::drift(upgrade, &nodes.unwrap_or_default(), &command("retry"));
         plan.reasons.extend(drift);
     }
@@ -191,7 +191,7 @@ impl<'a> Source<'a> {
             Reading::Version(current) => {
                 let mut channel = Channel::new(self.repository, tag, current);
                 if channel.has_kairos_form() {
-                    channel.fit_to(&nodes::summaries(connection).await?, node_selector)?;
+                    channel.fit_to(&nodes::all(connection).await?, node_selector)?;
                 }
                 (self.note)(&channel.describe());
                 self.follow_versions(&channel).await

@@ -124,7 +124,7 @@ fn respond(path: &str) -> Value {
     let items = match path.rsplit('/').next() {
         Some("kairos") => return upgrade,
         Some("nodeopupgrades") if !path.contains("/team/") => vec![upgrade],
-        Some("nodes") => return fake_apiserver::node_table(&json!([node])),
+        Some("nodes") => vec![node],
         _ => Vec::new(),
     };
     json!({"metadata": {}, "items": items})

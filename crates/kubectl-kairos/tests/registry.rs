@@ -43,7 +43,7 @@ fn respond(request: &str, challenge: &str) -> Response {
         ];
         let labels = labels.map(|(name, value)| (format!("kairos.io/{name}"), value));
         let node = json!({"metadata": {"name": "worker-1", "labels": Value::from_iter(labels)}});
-        ("200 OK", fake_apiserver::node_table(&json!([node])))
+        ("200 OK", json!({"metadata": {}, "items": [node]}))
     } else if request.contains(LOGIN) {
         ("200 OK", json!({"name": "kairos/hadron", "tags": [TAG]}))
     } else {

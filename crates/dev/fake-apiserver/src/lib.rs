@@ -26,7 +26,6 @@ mod objects;
 mod selector;
 mod server;
 pub mod socket;
-mod table;
 mod user_input;
 
 pub use cache::cache;
@@ -35,5 +34,4 @@ pub use json_patch::merge;
 pub use objects::Objects;
 pub use selector::matches_selector;
 pub use server::{ApiServer, Reply};
-pub use table::node_table;
 pub use user_input::{hostile, places};

@@ -14,7 +14,6 @@ use tower_test::mock::SendResponse;
 
 use crate::call::{Answer, Call, rejection};
 use crate::objects::Objects;
-use crate::table::node_table;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -31,16 +30,12 @@ enum Format {
     Whole,
     /// Only the metadata of one object.
     Metadata,
-    /// A list of Nodes as a table.
-    Table,
 }
 
 impl Format {
     fn from_header(accept: &str) -> Self {
         if accept.contains("as=PartialObjectMetadata;") {
             Self::Metadata
-        } else if accept.contains("as=Table;") {
-            Self::Table
         } else {
             Self::Whole
         }
@@ -56,8 +51,7 @@ impl Responder {
                     "metadata": metadata})
                 .to_string()
             }
-            Format::Table if body["items"].is_array() => node_table(&body["items"]).to_string(),
-            Format::Whole | Format::Metadata | Format::Table => body.to_string(),
+            Format::Whole | Format::Metadata => body.to_string(),
         };
         self.send(code, text);
     }

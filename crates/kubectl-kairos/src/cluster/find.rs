@@ -264,7 +264,7 @@ pub(crate) async fn inventory(
     connection: &Connection,
     operation: &Operation,
 ) -> anyhow::Result<Inventory> {
-    let nodes = nodes::for_operation(connection, operation).await?;
+    let nodes = nodes::all(connection).await?;
     // After a retry or an edit, only the NodeOp of an upgrade says which nodes are left.
     let node_op = match &operation.status.node_op_name {
         Some(name) if operation.kind == Kind::Upgrade => {

@@ -87,7 +87,7 @@ mod tests {
             std::future::ready(response.body(Body::from(body)))
         });
         let connection = Connection::with_client(Client::new(server, "default"), PERMISSIONS);
-        assert_eq!(nodes::whole(&connection).await.unwrap().len(), 100);
+        assert_eq!(nodes::all(&connection).await.unwrap().len(), 100);
         let sent = sent.load(Ordering::Relaxed);
         assert!(sent < whole / 10, "{sent} of {whole} bytes");
     }

@@ -182,7 +182,7 @@ async fn apply(
     let mut lines = vec![format!("nodeconfig/{name} {}", outcome?)];
     let mut details =
         before.map_or_else(Vec::new, |before| edit::differences(before, &spec.stored));
-    let nodes = nodes::summaries(connection).await.ok();
+    let nodes = nodes::all(connection).await.ok();
     details.push(edit::selection(&spec, nodes.as_deref()));
     if spec.paused {
         let resume = connection.command(&format!("kubectl kairos resume {name}"));

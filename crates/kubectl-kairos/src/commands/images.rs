@@ -145,7 +145,7 @@ pub(crate) async fn run(
     arguments: &ImagesArguments,
 ) -> anyhow::Result<ExitCode> {
     let connection = Connection::open(flags, PERMISSIONS).await?;
-    let nodes = nodes::summaries(&connection).await?;
+    let nodes = nodes::all(&connection).await?;
     let registry = Registry::new(
         given(Some(&arguments.registry)).unwrap_or(PUBLISHER),
         given(arguments.ca_file.as_ref()).map(Path::new),

@@ -223,7 +223,7 @@ pub(crate) async fn run(
     };
     check(&operation)?;
     let nodes = if checks_all_nodes(&operation) {
-        nodes::whole(&connection).await.unwrap_or_default()
+        nodes::all(&connection).await.unwrap_or_default()
     } else {
         Vec::new()
     };

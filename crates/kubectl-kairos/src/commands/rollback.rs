@@ -120,7 +120,7 @@ pub(crate) async fn run(
         .map(|node| node.strip_prefix("node/").unwrap_or(node))
         .collect();
     let connection = Connection::open(flags, PERMISSIONS).await?;
-    let known = nodes::whole(&connection).await?;
+    let known = nodes::all(&connection).await?;
     let upgrades = node_ops_of_upgrades(&connection).await?;
     let image = match &arguments.agent_image {
         Some(image) => AgentImage::without_secrets(image),

@@ -218,7 +218,7 @@ async fn run_with_reboot(
     mut manifest: Value,
 ) -> anyhow::Result<ExitCode> {
     let connection = Connection::open(flags, REBOOT_PERMISSIONS).await?;
-    let mut nodes = nodes::whole(&connection).await?;
+    let mut nodes = nodes::all(&connection).await?;
     nodes.retain(|node| selector::matches(&manifest["spec"]["nodeSelector"], node.labels()));
     // Without a matching node, the NodeOp would keep waiting, and might reboot a node that matches
     // weeks later.

@@ -158,7 +158,7 @@ async fn print_overview_as_json(connection: &Connection, scope: Scope) -> anyhow
         !item.labels().contains_key(LABEL_NODEOPUPGRADE)
             || item.metadata.deletion_timestamp.is_some()
     });
-    let nodes: Vec<Value> = nodes::summaries(connection)
+    let nodes: Vec<Value> = nodes::all(connection)
         .await?
         .iter()
         .map(overview::node_as_json)
@@ -174,10 +174,7 @@ async fn print_overview(connection: &Connection, scope: Scope) -> anyhow::Result
         width: terminal::width(),
         max_lines: Some(2),
     });
-    let (listing, nodes) = tokio::join!(
-        find::list_all(connection, scope),
-        nodes::with_warnings(connection)
-    );
+    let (listing, nodes) = tokio::join!(find::list_all(connection, scope), nodes::all(connection));
     let objects: Vec<Object> = listing
         .objects
         .into_iter()

@@ -248,7 +248,7 @@ pub(crate) async fn run(
         return show_preview(&connection, &manifest, !arguments.no_preflight).await;
     }
     connection.create::<NodeOpUpgrade>(&manifest).await?;
-    let nodes = nodes::summaries(&connection).await.ok();
+    let nodes = nodes::all(&connection).await.ok();
     terminal::print(&[
         format!("nodeopupgrade/{name} created"),
         format!("  {}", edit::selection(&requested.into(), nodes.as_deref())),
@@ -390,7 +390,7 @@ async fn edit_upgrade(
     let spec = edit::edited_spec(&upgrade.spec.stored, requested);
     let patch = difference(&upgrade.spec.stored, &spec.stored);
     // Not every user may list the nodes.
-    let nodes = nodes::summaries(connection).await.ok();
+    let nodes = nodes::all(connection).await.ok();
     let outcome = match &patch {
         None => "unchanged",
         Some(_) if arguments.preview => "would be edited",

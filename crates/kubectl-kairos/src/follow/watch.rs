@@ -228,7 +228,7 @@ async fn redrawing<T>(request: impl Future<Output = T>, redraw: impl Fn()) -> T 
 
 #[cfg(test)]
 mod tests {
-    use fake_apiserver::{ApiServer, Reply, node_table};
+    use fake_apiserver::{ApiServer, Reply};
     use serde_json::json;
 
     use super::*;
@@ -236,7 +236,7 @@ mod tests {
 
     #[tokio::test]
     async fn summary_names_omitted_control_plane() {
-        let workers = node_table(&json!([{"metadata": {"name": "worker"}}]));
+        let workers = json!({"metadata": {}, "items": [{"metadata": {"name": "worker"}}]});
         for (status, is_named) in [("200 OK", true), ("403 Forbidden", false)] {
             let response = (status.to_owned(), workers.to_string());
             let connection = connection_to(PERMISSIONS, move |_, _| response.clone()).await;

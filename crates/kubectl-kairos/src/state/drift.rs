@@ -37,7 +37,7 @@ pub(crate) fn drifted_nodes<'a>(
 
 /// Returns `true` if the node had the image of the upgrade, and its metadata shows another system.
 /// That metadata may be from an earlier boot.
-pub(crate) fn may_have_drifted(upgrade: &Operation, node: &Node) -> bool {
+fn may_have_drifted(upgrade: &Operation, node: &Node) -> bool {
     let status = &upgrade.status;
     let had_image = status
         .node_statuses

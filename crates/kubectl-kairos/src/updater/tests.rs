@@ -140,10 +140,6 @@ impl World {
         if let Some((_, body)) = self.files.iter().find(|(end, _)| path.ends_with(*end)) {
             return ("200 OK".to_owned(), body.clone());
         }
-        if request.contains("as=Table;") {
-            let table = fake_apiserver::node_table(&json!(self.nodes));
-            return ("200 OK".to_owned(), table.to_string());
-        }
         let is_init = path.contains("kairos-init");
         let tags: BTreeMap<&str, String> = if is_init { &self.init_tags } else { &self.tags }
             .iter()
