@@ -14,6 +14,8 @@ pub fn from_config(config: &Config) -> kube::Result<Client> {
     let with_retry = |default_retry| {
         let mut config = config.clone();
         config.default_retry = default_retry;
+        // As in the controllers, whose watches some tests run with this client.
+        config.disable_compression = true;
         Client::try_from(config)
     };
     let retrying = with_retry(true)?;

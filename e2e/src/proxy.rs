@@ -65,10 +65,11 @@ impl Proxy {
             .await
             .context("failed to listen")?;
         let address = listener.local_addr()?;
-        // The client sends its own credentials, and decides on retries.
+        // The client sends its own credentials, and decides on retries and compression.
         let mut config = cluster.config();
         config.auth_info = AuthInfo::default();
         config.default_retry = false;
+        config.disable_compression = true;
         let upstream = Client::try_from(config)?;
         let task = tokio::spawn(accept(listener, upstream, Arc::new(handler)));
         Ok(Self { address, task })

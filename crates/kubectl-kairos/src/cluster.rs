@@ -4,7 +4,6 @@
 pub(crate) mod connection;
 pub(crate) mod explain;
 pub(crate) mod find;
-mod gzip;
 pub(crate) mod kubeconfig;
 mod last_read;
 pub(crate) mod nodes;

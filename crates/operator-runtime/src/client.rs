@@ -60,6 +60,9 @@ impl Clients {
         })?;
         // A proxy in a Pod's environment is meant for the internet, and may not reach the cluster.
         ignore_proxy_of_environment(&mut config);
+        // A build that includes the plugin has kube's feature `gzip`. It decodes only the first
+        // member of a stream, and Kubernetes 1.37 compresses each event of a watch separately.
+        config.disable_compression = true;
         Self::from_config(config)
     }
 
@@ -460,6 +463,23 @@ mod tests {
             "failed to create job team/first: no answer from the API server within 30 s"
         );
         assert!(error.status().is_none());
+    }
+
+    #[tokio::test]
+    async fn controllers_accept_no_compression() {
+        let address = serve(|_, request| {
+            let is_plain = !request.contains("gzip");
+            socket::Response::ok(if is_plain { VERSION } else { "" })
+        });
+        let kubeconfig = serde_json::json!({
+            "current-context": "a",
+            "clusters": [{"name": "a", "cluster": {"server": format!("http://{}", address.await)}}],
+            "contexts": [{"name": "a", "context": {"cluster": "a"}}],
+        });
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, kubeconfig.to_string()).unwrap();
+        let clients = Clients::new(Some(file.path())).await.unwrap();
+        clients.without_retry.apiserver_version().await.unwrap();
     }
 
     #[tokio::test]

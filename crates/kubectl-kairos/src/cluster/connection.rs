@@ -17,9 +17,9 @@ use operator_runtime::shutdown;
 use serde_json::Value;
 
 use crate::cluster::explain::{explain, is_missing_object, may_have_succeeded};
+use crate::cluster::kubeconfig;
 use crate::cluster::last_read;
 use crate::cluster::rbac::Permissions;
-use crate::cluster::{gzip, kubeconfig};
 use crate::flags::ConnectionFlags;
 use crate::output::terminal::note;
 use crate::output::text::shell_words;
@@ -38,8 +38,6 @@ const INTERRUPTED: u8 = 130;
 #[derive(Clone)]
 pub(crate) struct Connection {
     client: Client,
-    /// The kubeconfig's `disable-compression`.
-    disable_compression: bool,
     server: String,
     namespace: String,
     permissions: Permissions,
@@ -117,7 +115,6 @@ impl Connection {
         Ok(Self {
             server,
             namespace: namespace.to_owned(),
-            disable_compression: config.disable_compression,
             client: Clients::from_config(config)?.api,
             permissions,
             flags: flags.clone(),
@@ -130,7 +127,6 @@ impl Connection {
     pub(crate) fn with_client(client: Client, permissions: Permissions) -> Self {
         Self {
             client,
-            disable_compression: false,
             server: String::new(),
             namespace: "default".to_owned(),
             permissions,
@@ -209,16 +205,6 @@ impl Connection {
         let what = format!("get {}/{name}", kind.resource());
         self.call_if_exists(what, last_read::get(&self.copies, &api, name))
             .await
-    }
-
-    /// Returns the client for long lists.
-    pub(super) fn compressing_client(&self) -> Client {
-        let client = self.client().clone();
-        if self.disable_compression {
-            client
-        } else {
-            gzip::accepting(client)
-        }
     }
 
     /// Like [`Self::call`], for a write. If its result is unknown, the error names `objects` as the
