@@ -1,9 +1,9 @@
 //! Evaluates an expression on a sequence of objects, within CPU and memory limits.
 //!
-//! The `cel` crate has no cost limit and a thread cannot be canceled, so the controller starts its
-//! own binary again with [`CHILD_ARGUMENT`]. The child process lowers its resource limits, reads
-//! the expression and then the objects from stdin as JSON, and writes one verdict to stdout. The
-//! kernel kills it when it exceeds a limit, even if the controller has died.
+//! The `cel` crate can limit iterations, but not memory, and a thread cannot be canceled. So the
+//! controller starts its own binary again with [`CHILD_ARGUMENT`]. The child process lowers its
+//! resource limits, reads the expression and then the objects from stdin as JSON, and writes one
+//! verdict to stdout. The kernel kills it when it exceeds a limit, even if the controller has died.
 
 use std::io::{self, BufReader};
 use std::os::unix::process::ExitStatusExt as _;
