@@ -32,6 +32,11 @@ impl Changes {
             let Some((key, source)) = assignment.filter(|(key, _)| is_key(key)) else {
                 bail!("has no KEY=value in line {number}");
             };
+            ensure!(
+                !has_assignment(source),
+                "has a second KEY= in line {number}. Put each on its own line, with | instead of > \
+                 in YAML, or put the whole value in quotes"
+            );
             let Some(value) = unquote(source) else {
                 bail!("has a value in line {number} that does not end with its quote");
             };
@@ -69,6 +74,33 @@ fn is_key(text: &str) -> bool {
     text.chars().all(is_plain) && text.starts_with(|first: char| !first.is_ascii_digit())
 }
 
+/// Returns `true` if the text after a `=` has another `KEY=` outside of quotes, as in joined lines.
+/// A URL may have `?key=`, and a list of options `,key=` in lowercase.
+fn has_assignment(source: &str) -> bool {
+    let outside: String = match source.trim_start().chars().next() {
+        Some(quote @ ('"' | '\'')) => source.replace("\\\"", "").split(quote).step_by(2).collect(),
+        _ => source.to_owned(),
+    };
+    let is_separator = |character: char| character.is_whitespace() || ",;\\".contains(character);
+    let mut before_signs = without_comment(&outside)
+        .rsplit('=')
+        .skip(1)
+        .map(str::trim_end);
+    before_signs.any(|before| {
+        let key = before.rsplit(is_separator).next().unwrap_or_default();
+        let is_option = before.trim_end_matches(key).ends_with(',') && key != key.to_uppercase();
+        key != before && is_key(key) && !is_option
+    })
+}
+
+fn without_comment(source: &str) -> &str {
+    let start = [" #", "\t#"]
+        .iter()
+        .filter_map(|mark| source.find(mark))
+        .min();
+    &source[..start.unwrap_or(source.len())]
+}
+
 /// Returns the value that follows a `=`. Without a leading quote, it reaches to the end of the line
 /// or to a comment.
 fn unquote(source: &str) -> Option<String> {
@@ -79,8 +111,7 @@ fn unquote(source: &str) -> Option<String> {
     if source.trim_start().starts_with(['"', '\'']) {
         return one_word();
     }
-    let source = source.replace("\t#", " #");
-    let plain = source.split(" #").next().unwrap_or_default().trim();
+    let plain = without_comment(source).trim();
     let unescaped = plain.contains('\\').then(one_word).flatten();
     Some(unescaped.unwrap_or_else(|| plain.to_owned()))
 }
@@ -119,6 +150,10 @@ mod tests {
             ("NAME=Acme\\ OS", "Acme OS"),
             ("NAME=\"$HOME\"", "$HOME"),
             ("NAME= # nothing", ""),
+            ("NAME=a # was NAME=b", "a"),
+            ("NAME=https://a/?b=c&D=e f", "https://a/?b=c&D=e f"),
+            ("NAME=a=1,b=2", "a=1,b=2"),
+            ("NAME=\"a \\\"b\\\" C=d\"", "a \"b\" C=d"),
         ] {
             let changes = Changes::parse(line).unwrap();
             assert_eq!(changes.get("NAME"), Some(expected), "{line:?}");
@@ -142,6 +177,21 @@ mod tests {
         }
         let error = Changes::parse(&"A=b\n".repeat(9000)).unwrap_err();
         assert_eq!(error.to_string(), "is larger than 32 KiB");
+    }
+
+    /// A folded scalar of YAML joins its lines with spaces, and a plain one keeps `\n`.
+    #[test]
+    fn joined_assignments_are_rejected() {
+        for first in ["A=v2", "A=", "A=Acme OS", "A=\"v2\"", "export A='v2'"] {
+            for separator in [" ", "\t", "\u{a0}", ";", ",", ", ", "\\n", " export "] {
+                for second in ["B=c", "B = \"c d\"", "B="] {
+                    let line = format!("{first}{separator}{second}");
+                    let error = Changes::parse(&format!("ID=a\n{line}")).expect_err(&line);
+                    let expected = "has a second KEY= in line 2";
+                    assert!(error.to_string().starts_with(expected), "{line}: {error}");
+                }
+            }
+        }
     }
 
     proptest! {
