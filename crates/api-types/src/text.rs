@@ -4,11 +4,18 @@ use std::fmt;
 
 /// The bytes are not text in an encoding that [`decode`] reads. Callers name the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NotText;
+pub struct NotText {
+    /// The line of the first malformed byte, from 1.
+    pub line: usize,
+}
 
 impl fmt::Display for NotText {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the text is not valid UTF-8 or UTF-16; save the file as UTF-8")
+        let line = self.line;
+        write!(
+            formatter,
+            "line {line} is not valid UTF-8 or UTF-16; save the file as UTF-8"
+        )
     }
 }
 
@@ -21,9 +28,14 @@ impl std::error::Error for NotText {}
 ///
 /// Fails if the bytes are malformed.
 pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
-    match encoding_rs::UTF_8.decode(bytes) {
-        (text, _, false) => Ok(text.into_owned()),
-        (_, _, true) => Err(NotText),
+    let mut decoder = encoding_rs::UTF_8.new_decoder();
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = String::with_capacity(capacity.unwrap_or_default());
+    match decoder.decode_to_string_without_replacement(bytes, &mut text, true) {
+        (encoding_rs::DecoderResult::InputEmpty, _) => Ok(text),
+        _ => Err(NotText {
+            line: text.split('\n').count(),
+        }),
     }
 }
 
@@ -52,8 +64,20 @@ mod tests {
 
     #[test]
     fn malformed_bytes_are_rejected() {
-        for bytes in [&b"n\xe9\n"[..], b"\xff\xfen"] {
-            assert_eq!(decode(bytes), Err(NotText), "{bytes:?}");
+        for (bytes, line) in [
+            (&b"n\xe9\n"[..], 1),
+            (b"\xff\xfen", 1),
+            (b"a\r\n\r\n# \xe9\r\n\xe9", 3),
+            // The file may contain the replacement character itself.
+            (b"\xef\xbb\xbf\xef\xbf\xbd\n\xc3", 2),
+            // U+010A has the byte of a line feed.
+            (b"\xff\xfe\n\x01\n\0\0\xd8a\0", 2),
+        ] {
+            let error = decode(bytes).unwrap_err().to_string();
+            assert!(
+                error.contains(&format!("line {line} ")),
+                "{bytes:?}: {error}"
+            );
         }
     }
 }

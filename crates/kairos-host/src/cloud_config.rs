@@ -6,6 +6,7 @@
 //! module uses libyaml too: parsers of YAML 1.2 accept and reject other files.
 
 mod declared;
+mod invisible;
 mod rejection;
 mod tree;
 
@@ -15,6 +16,7 @@ use std::fmt;
 use serde_json::Value;
 
 pub use declared::{BOOT_STAGES, File, SshKey, Step, boot_order, steps};
+pub use invisible::parse_strictly;
 pub use rejection::{Rejection, check_for_boot};
 
 /// kairos-agent skips larger files.
@@ -44,6 +46,8 @@ pub enum MistakeKind {
     Syntax,
     /// The text has a character that YAML forbids.
     ControlCharacter,
+    /// A character that looks like a space, or like nothing, changes the structure.
+    InvisibleCharacter(char),
     /// A map has a key twice.
     RepeatedKey,
     /// A document after the first one is not empty.
@@ -71,6 +75,10 @@ impl fmt::Display for Mistake {
             MistakeKind::ControlCharacter => {
                 format!("has a control character in line {line}, or was not saved as UTF-8")
             }
+            MistakeKind::InvisibleCharacter(character) => format!(
+                "has a no-break space or another invisible character (U+{:04X}) in line {line}",
+                u32::from(character)
+            ),
             MistakeKind::RepeatedKey => format!("repeats a key in line {line}"),
             MistakeKind::SecondDocument => {
                 format!("continues in line {line}, after a --- or ... that ends it for Kairos")

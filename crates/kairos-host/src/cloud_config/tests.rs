@@ -120,3 +120,61 @@ proptest! {
         prop_assert_eq!(&parse(&text.replace('\n', "\r\n")).ok(), &content);
     }
 }
+
+#[test]
+fn file_needs_key_that_boot_reads() {
+    for text in [
+        "apiVersion: v1\nkind: NodeConfig\nspec:\n  cloudConfig: |\n    runcmd: [date]",
+        "cloudConfig: {runcmd: [date]}",
+        "name: site",
+        "Runcmd: [date]",
+    ] {
+        let cause = check_for_boot(text).expect_err(text).cause;
+        assert_eq!(cause, "has no key that a boot reads");
+    }
+    for text in ["hostname: a", "growpart: {devices: [/]}", "users: []"] {
+        assert_eq!(check_for_boot(text), Ok(()), "{text}");
+    }
+}
+
+#[test]
+fn shared_keys_count_for_each_user() {
+    let config = |count| {
+        let (users, keys) = ("{name: a},".repeat(count), "a,".repeat(count));
+        format!("users: [{users}]\nssh_authorized_keys: [{keys}]")
+    };
+    assert_eq!(check_for_boot(&config(400)), Ok(()));
+    let cause = check_for_boot(&config(500)).unwrap_err().cause;
+    assert!(cause.contains("SSH keys"), "{cause}");
+}
+
+/// `~` stands for the character.
+#[test]
+fn invisible_character_is_named_where_it_matters() {
+    let harmless = "# a:~b\nwrite_files:\n- content: |\n    a:~b\n    ~c\n  path: \"/a~b\"\n\
+        bootcmd:\n- echo Note:~1~000\n";
+    let spaces = ['\u{a0}', '\u{202f}', '\u{3000}'];
+    let without_width = ['\u{200b}', '\u{2060}', '\u{feff}'];
+    for (characters, text, line) in [
+        (spaces, "hostname:~a", 1),
+        (spaces, "hostname:~a\nruncmd: [b]", 1),
+        (spaces, "users:\n- name:~a", 2),
+        (spaces, "users: [{name:~a}]", 1),
+        (spaces, "users:\n- name: a\n~~shell: b", 3),
+        (spaces, "runcmd:\n-~date", 2),
+        (spaces, "stages:\n~~boot: []", 2),
+        (spaces, "hostname: a\n~\nruncmd: [b]", 2),
+        (without_width, "run~cmd: [b]", 1),
+        (without_width, "users:\n- system: true~", 2),
+    ] {
+        for character in characters {
+            let check = |text: &str| check_for_boot(&text.replace('~', &character.to_string()));
+            assert_eq!(check(harmless), Ok(()));
+            for (before, line) in [("", line), (harmless, line + 8)] {
+                let cause = check(&format!("{before}{text}")).expect_err(text).cause;
+                let expected = format!("(U+{:04X}) in line {line}", u32::from(character));
+                assert!(cause.ends_with(&expected), "{text:?}: {cause}");
+            }
+        }
+    }
+}

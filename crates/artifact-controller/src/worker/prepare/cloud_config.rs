@@ -2,7 +2,7 @@
 //! boots. No message quotes the cloud config, because it comes from a Secret.
 
 use anyhow::{Result, anyhow, ensure};
-use kairos_host::cloud_config::{parse, with_header};
+use kairos_host::cloud_config::{parse_strictly, with_header};
 use serde_json::Value;
 
 use crate::plan::tools::auroraboot::escape_template;
@@ -33,7 +33,7 @@ pub(crate) fn prepare(layout: &Layout, plan: &Plan) -> Result<Vec<&'static str>>
         !text.trim().is_empty(),
         "the cloud config is empty. Write one into its Secret, or remove cloudConfigRef"
     );
-    let config = parse(&text)
+    let config = parse_strictly(&text)
         .map_err(|mistake| anyhow!("the cloud config {mistake}. Correct it in its Secret"))?;
     let text = with_header(&text);
     for (path, text) in [

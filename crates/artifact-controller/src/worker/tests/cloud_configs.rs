@@ -63,6 +63,7 @@ fn config_that_kairos_ignores_fails_with_line() {
         "a: b\n\t\nc: d\n",
         "users:\n- groups: horse\n",
         "a: b\n--- horse\n",
+        "install:\n\u{a0} horse: true\n",
         "a: '[[[ horse'\nhostname: {{ .Name }}\n",
     ] {
         let error = check_cloud_config("cloudImage: true", text).unwrap_err();

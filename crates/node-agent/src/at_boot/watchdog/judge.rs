@@ -66,9 +66,9 @@ impl Judge<'_> {
         self.changed().iter().find_map(|config| {
             let before = &config.before;
             let mistake = match config.text.as_deref() {
-                None => "cannot be read as text".to_owned(),
-                Some("") => return None,
-                Some(text) => {
+                Err(cause) => format!("cannot be read as text: {cause}"),
+                Ok("") => return None,
+                Ok(text) => {
                     match config_check::check(self.commands, text, Scope::Steps { before }) {
                         Ok(Checked::Passed) => return None,
                         Ok(Checked::Skipped) => {

@@ -204,7 +204,8 @@ fn content_without_effect_is_rejected() {
     for (content, expected) in [
         (&b""[..], "is empty"),
         (b"#cloud-config\n\n", "is empty"),
-        (b"runcmd: [\xe9]", "UTF-8"),
+        (b"a: b\nruncmd: [\xe9]", "UTF-8 or UTF-16 in line 2"),
+        (b"name: secret", "has no key that a boot reads"),
         (b"runcmd: []\n\tsecret", "not valid YAML in line 2"),
         (b"runcmd: [secret]\nk3s: {enabled: true}", "config.yaml.d"),
         (
@@ -384,6 +385,24 @@ fn only_dropped_keys_leave() {
 
     node.configure("a", Some(&user("'github:bo'")));
     assert!(node.configure("a", None).contains("downloaded stay"));
+}
+
+#[test]
+fn users_with_one_home_lose_their_own_keys() {
+    let node = Node::new();
+    let passwd = node.read("/etc/passwd").unwrap();
+    node.write("/etc/passwd", passwd.replacen("bo", "al", 1) + &passwd);
+    node.write(KEYS, "ssh before\n");
+    let keys = "{al: [ssh a, ssh before, ssh c], bo: [ssh b, ssh d]}";
+    let config = format!("stages: {{fs: [{{authorized_keys: {keys}}}]}}");
+    node.configure("a", Some(&config));
+    node.configure(
+        "a",
+        Some(&config.replace("ssh a,", "").replace("ssh b,", "")),
+    );
+    assert_eq!(node.read(KEYS).unwrap(), "ssh before\nssh c\nssh d\n");
+    node.configure("a", None);
+    assert_eq!(node.read(KEYS).unwrap(), "ssh before\n");
 }
 
 #[test]

@@ -26,9 +26,9 @@ fn invalid(Rejection { cause, next_step }: Rejection) -> Failure {
 
 /// Returns the text of the content, unless it has a mistake that is one on every node.
 pub(super) fn decode(content: &[u8]) -> Result<String, Failure> {
-    let text = text::decode(content).map_err(|_| {
+    let text = text::decode(content).map_err(|text::NotText { line }| {
         invalid(Rejection::new(
-            "is not UTF-8 or UTF-16",
+            &format!("is not UTF-8 or UTF-16 in line {line}"),
             "Save the file as UTF-8.",
         ))
     })?;

@@ -16,8 +16,8 @@ use crate::host::cloud_config::declared;
 pub(crate) struct Changed {
     /// The absolute path on the node, as yip logs it.
     pub(crate) path: String,
-    /// Empty if the file is gone. `None` if it cannot be read as text.
-    pub(crate) text: Option<String>,
+    /// Empty if the file is gone. The error says why it cannot be read as text.
+    pub(crate) text: Result<String, String>,
     /// The saved text. Empty if there is none.
     pub(crate) before: String,
 }
@@ -47,8 +47,9 @@ pub(crate) fn changed(host: &HostRoot) -> anyhow::Result<Vec<Changed>> {
             path,
             before: text::decode(&old.unwrap_or_default()).unwrap_or_default(),
             text: match new {
-                Ok(bytes) => text::decode(&bytes).ok(),
-                Err(kind) => (kind == io::ErrorKind::NotFound).then(String::new),
+                Ok(bytes) => text::decode(&bytes).map_err(|error| error.to_string()),
+                Err(io::ErrorKind::NotFound) => Ok(String::new()),
+                Err(kind) => Err(kind.to_string()),
             },
         })
     };
