@@ -447,10 +447,17 @@ fn name_is_taken(
         accepted: Some(accept(upgrade, now)),
         ..status
     };
-    let message = format!(
-        "Cannot create nodeop/{name}, because another NodeOp has this name. Delete that NodeOp, \
-         and give the annotation operator.kairos.io/retry a new value."
-    );
+    fail_for_name(upgrade, node_op, status, now)
+}
+
+fn fail_for_name(
+    upgrade: &NodeOpUpgrade,
+    other: &NodeOp,
+    status: NodeOpUpgradeStatus,
+    now: Timestamp,
+) -> Plan {
+    let retry = "and give the annotation operator.kairos.io/retry a new value";
+    let message = crate::plan::name_taken(other, retry);
     let status = status::failed(status, upgrade, Reason::NodeOpNameTaken, &message, now);
     Plan::report(status)
 }

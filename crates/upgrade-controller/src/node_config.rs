@@ -9,6 +9,7 @@ pub mod node_op;
 
 use api_types::nodeconfig::{NodeConfig, NodeConfigStatus};
 use api_types::nodeop::Phase;
+use kube::runtime::reflector::ObjectRef;
 use kube::{Resource as _, ResourceExt as _};
 use operator_runtime::api::Result;
 use operator_runtime::reconcile::Next;
@@ -51,7 +52,15 @@ impl Owner for NodeConfig {
         rejection: Option<&str>,
     ) -> Result<Plan<NodeConfigStatus>> {
         let node_op = read_node_op(context, self, &self.name_any()).await?;
+        let namespace = self.namespace().unwrap_or_default();
+        let upgrade = context
+            .upgrades
+            .get(&ObjectRef::new(&self.name_any()).within(&namespace));
         Ok(decide(&Observed {
+            has_older_upgrade: upgrade.is_some_and(|upgrade| {
+                upgrade.metadata.deletion_timestamp.is_none()
+                    && upgrade.creation_timestamp() <= self.creation_timestamp()
+            }),
             config: self,
             node_op: node_op.as_ref(),
             rejection,

@@ -2,7 +2,9 @@
 
 use api_types::conditions::{Reason, types};
 use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
+use api_types::nodeconfig::config_name;
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodeOpStatus};
+use api_types::nodeopupgrade::upgrade_name;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use operator_runtime::merge_patch::difference;
@@ -24,6 +26,28 @@ pub(crate) enum Action {
     Patch { name: String, patch: Value },
     /// Delete the NodeOp, if it has this UID.
     Delete { name: String, uid: String },
+}
+
+/// Returns the message for an object that cannot create its NodeOp, because `other` has the name.
+/// `retry` says how to continue once a NodeOp of the user is deleted.
+pub(crate) fn name_taken(other: &NodeOp, retry: &str) -> String {
+    let name = other.name_any();
+    match (config_name(other), upgrade_name(other)) {
+        (Some(config), _) => name_taken_by(&name, &format!("nodeconfig/{config}")),
+        (_, Some(upgrade)) => name_taken_by(&name, &format!("nodeopupgrade/{upgrade}")),
+        (None, None) => format!(
+            "Cannot create nodeop/{name}, because another NodeOp has this name. Delete that \
+             NodeOp, {retry}."
+        ),
+    }
+}
+
+/// Deleting the NodeOp of `owner` would fail its rollout, so the newcomer has to give way.
+pub(crate) fn name_taken_by(name: &str, owner: &str) -> String {
+    format!(
+        "Cannot create nodeop/{name}, because {owner} needs that name. Delete this object, and \
+         create it under another name."
+    )
 }
 
 impl Action {

@@ -20,7 +20,7 @@ use crate::cluster::connection::Connection;
 use crate::cluster::nodes;
 use crate::cluster::rbac::Permissions;
 use crate::cluster::{find, upgrades};
-use crate::commands::upgrade::edit;
+use crate::commands::upgrade::{edit, others};
 use crate::files;
 use crate::flags::{ConnectionFlags, DryRunFlags, RolloutEditFlags, name_of_at_most};
 use crate::follow::poll::Follower;
@@ -218,6 +218,7 @@ async fn find_config(
             other.namespace().unwrap_or_default()
         );
     }
+    others::ensure_free_name(connection, Kind::Config, name).await?;
     Ok(None)
 }
 

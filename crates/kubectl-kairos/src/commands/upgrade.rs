@@ -2,7 +2,7 @@
 
 pub(super) mod edit;
 pub(crate) mod from_build;
-mod others;
+pub(super) mod others;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -301,6 +301,7 @@ async fn find_upgrade(
         connection.namespace(),
         connection.command(&shell_words(["kubectl", "kairos", "upgrade", image]))
     );
+    others::ensure_free_name(connection, Kind::Upgrade, name).await?;
     Ok(None)
 }
 

@@ -197,13 +197,8 @@ fn start(
     if is_unfinished(recovery) {
         return fail_after_deletion(upgrade, &name, status, now);
     }
-    if observed.recovery_op.is_some() {
-        let message = format!(
-            "Cannot create nodeop/{name}, because another NodeOp has this name. Delete that \
-             NodeOp, and give the annotation operator.kairos.io/retry a new value."
-        );
-        let reason = Reason::NodeOpNameTaken;
-        return Plan::report(status::failed(status, upgrade, reason, &message, now));
+    if let Some(other) = observed.recovery_op {
+        return super::fail_for_name(upgrade, other, status, now);
     }
     let names = remaining.keys().cloned().collect();
     recovery.node_op_name = None;

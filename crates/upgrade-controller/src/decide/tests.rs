@@ -693,6 +693,23 @@ mod name_conflicts {
     }
 
     #[test]
+    fn node_op_of_node_config_is_not_to_be_deleted() {
+        let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
+        fixture.upgrade = upgrade("image: i");
+        let metadata = &mut fixture.node_op.as_mut().unwrap().metadata;
+        let label = api_types::names::LABEL_NODECONFIG.to_owned();
+        metadata.owner_references = None;
+        metadata.labels = Some([(label, "to-v2".to_owned())].into());
+        assert_eq!(fixture.reconcile(), "");
+        assert_eq!(fixture.state(), ["NodeOpNameTaken", "Stalled"]);
+        assert_eq!(
+            fixture.status().message.as_deref().unwrap(),
+            "Cannot create nodeop/to-v2, because nodeconfig/to-v2 needs that name. Delete this \
+             object, and create it under another name."
+        );
+    }
+
+    #[test]
     fn waits_for_node_op_of_previous_owner() {
         let mut fixture = Fixture::with_status("image: i", RUNNING, "a: {phase: Running}");
         fixture.upgrade = upgrade("image: i");

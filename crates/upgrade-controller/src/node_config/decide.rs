@@ -27,7 +27,10 @@ use operator_runtime::owners::is_owned_by;
 use serde_json::json;
 
 use super::node_op;
-use crate::plan::{Action, DELETION_POLL, FirstStatusWait, Then, keeps_node_ops, reported};
+use crate::plan::{
+    Action, DELETION_POLL, FirstStatusWait, Then, keeps_node_ops, name_taken, name_taken_by,
+    reported,
+};
 use crate::status::set_conditions;
 
 type Plan = crate::plan::Plan<NodeConfigStatus>;
@@ -41,6 +44,8 @@ pub(super) struct Observed<'a> {
     pub(super) config: &'a NodeConfig,
     /// The NodeOp with the NodeConfig's name, whoever owns it. No cache is involved.
     pub(super) node_op: Option<&'a NodeOp>,
+    /// Whether an upgrade has had the NodeConfig's name first, or since the same second.
+    pub(super) has_older_upgrade: bool,
     /// The API server's message, if it has rejected a request of this reconcile.
     pub(super) rejection: Option<&'a str>,
     pub(super) now: Timestamp,
@@ -161,11 +166,16 @@ impl Observed<'_> {
 
     /// Creates the NodeOp as soon as its name is free.
     fn start(&self, source: ConfigSource<'_>, status: NodeConfigStatus) -> Plan {
+        let name = self.config.name_any();
+        // The name is also free for a moment whenever the upgrade replaces its NodeOp.
+        if self.has_older_upgrade && self.own_node_op().is_none() {
+            let message = name_taken_by(&name, &format!("nodeopupgrade/{name}"));
+            return Plan::report(self.set(status, None, Reason::NodeOpNameTaken, &message));
+        }
         let Some(other) = self.node_op else {
             let node_op = node_op::node_op(self.config, source);
             return self.act(Action::Create(Box::new(node_op)), status);
         };
-        let name = self.config.name_any();
         if other.metadata.deletion_timestamp.is_some() {
             let message = format!(
                 "Waiting until the previous nodeop/{name} has released its nodes. Its status says \
@@ -178,10 +188,7 @@ impl Observed<'_> {
         if self.own_node_op().is_some() || config_name(other) == Some(name.as_str()) {
             return self.act(Action::delete(other), status);
         }
-        let message = format!(
-            "Cannot create nodeop/{name}, because another NodeOp has this name. Delete that \
-             NodeOp, or give the NodeConfig another name."
-        );
+        let message = name_taken(other, "or give the NodeConfig another name");
         Plan::report(self.set(status, None, Reason::NodeOpNameTaken, &message))
     }
 

@@ -145,7 +145,7 @@ fn encodings_and_line_ends_give_same_text() {
 
 #[test]
 fn mistakes_are_named_but_not_quoted() {
-    let largest = format!("name: {}", "a".repeat(MAX_BYTES - 6));
+    let largest = format!("hostname: {}", "a".repeat(MAX_BYTES - 10));
     assert!(read(largest.as_bytes()).is_ok());
     for (text, expected) in [
         ("", "is empty"),
@@ -330,6 +330,37 @@ async fn node_config_of_git_or_other_namespace_is_left_alone() {
     let cluster = Cluster::new();
     cluster.create(&elsewhere, json!({"metadata": other, "spec": spec}));
     cluster.configure(FIRST, "-l site=b").await.unwrap();
+}
+
+#[tokio::test]
+async fn name_of_other_operation_is_rejected() {
+    let upgrades = CONFIGS.replace("nodeconfigs", "nodeopupgrades");
+    let labeled = json!({"name": "c", "labels": {api_types::names::LABEL_NODEOPUPGRADE: "c"}});
+    for (collection, metadata, expected) in [
+        (&*upgrades, json!({"name": "c"}), "nodeopupgrade/c exists"),
+        (NODE_OPS, json!({"name": "c"}), "nodeop/c exists"),
+        (NODE_OPS, labeled, "nodeop/c exists"),
+    ] {
+        let cluster = Cluster::new();
+        cluster.create(collection, json!({"metadata": metadata}));
+        let error = cluster.configure(FIRST, "").await.unwrap_err();
+        assert!(error.starts_with(expected), "{error}");
+        assert!(!cluster.has_changed());
+    }
+    // The controller replaces the NodeOp of an earlier NodeConfig.
+    let cluster = Cluster::rejecting("/nodeopupgrades", 403);
+    cluster.add_node_op(FIRST);
+    cluster.configure(FIRST, "").await.unwrap();
+}
+
+#[tokio::test]
+async fn upgrade_cannot_take_name_of_node_config() {
+    let cluster = Cluster::new();
+    cluster.configure(FIRST, "").await.unwrap();
+    let check = |name| others::ensure_free_name(&cluster.connection, Kind::Upgrade, name);
+    let error = check("c").await.unwrap_err().to_string();
+    assert!(error.starts_with("nodeconfig/c exists"), "{error}");
+    check("other").await.unwrap();
 }
 
 /// Adds a finished upgrade, and the running NodeConfig `c` with its NodeOp.

@@ -8,11 +8,12 @@ use serde_json::Value;
 
 use super::UpgradeArguments;
 use crate::cluster::connection::Connection;
+use crate::cluster::explain::if_accessible;
 use crate::cluster::{find, upgrades};
 use crate::manifest::selector;
 use crate::output::text::shell_words;
 use crate::state::gitops;
-use crate::state::object::Scope;
+use crate::state::object::{Object, ObjectKind, Scope};
 use crate::state::operation::Kind;
 use crate::state::spec::OperationSpec;
 
@@ -53,6 +54,29 @@ pub(super) async fn ensure_none(
         "another upgrade may select the same nodes. Nothing was created.\n  {}{alternative}",
         lines.join("\n  ")
     );
+    Ok(())
+}
+
+/// Fails if another kind of operation has the name of a new upgrade or NodeConfig, because each
+/// gives its name to its NodeOp. If the user may not read that kind, the controller reports it.
+pub(crate) async fn ensure_free_name(
+    connection: &Connection,
+    kind: Kind,
+    name: &str,
+) -> anyhow::Result<()> {
+    for &other in ObjectKind::OPERATIONS {
+        if other != ObjectKind::Operation(kind)
+            && let Some(Some(found)) = if_accessible(find::unparsed(connection, other, name).await)?
+        {
+            let found = Object::new(other, found).into_operation()?;
+            ensure!(
+                found.has_parent(kind) || found.metadata.deletion_timestamp.is_some(),
+                "{found} exists, and a {} cannot share its name. Nothing was created. Choose \
+                 another name.",
+                kind.resource()
+            );
+        }
+    }
     Ok(())
 }
 

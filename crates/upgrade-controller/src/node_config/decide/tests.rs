@@ -19,6 +19,7 @@ const OTHER_SELECTOR: &str = "nodeSelector: {matchLabels: {pool: b}}";
 struct Fixture {
     config: NodeConfig,
     node_op: Option<NodeOp>,
+    has_older_upgrade: bool,
     rejection: Option<&'static str>,
     second: i64,
     created: usize,
@@ -29,6 +30,7 @@ impl Fixture {
         Self {
             config: node_config(spec),
             node_op: None,
+            has_older_upgrade: false,
             rejection: None,
             second: 0,
             created: 0,
@@ -47,6 +49,7 @@ impl Fixture {
         decide(&Observed {
             config: &self.config,
             node_op: self.node_op.as_ref(),
+            has_older_upgrade: self.has_older_upgrade,
             rejection: self.rejection,
             now: at(self.second),
         })
@@ -393,6 +396,18 @@ fn only_node_op_with_label_is_deleted_for_its_name() {
         fixture.node_op = None;
         assert_eq!(fixture.reconcile(), "create");
     }
+}
+
+#[test]
+fn older_upgrade_keeps_name_without_node_op() {
+    let mut fixture = Fixture::new("cloudConfig: first");
+    fixture.has_older_upgrade = true;
+    assert_eq!(fixture.reconcile(), "");
+    assert_eq!(fixture.state()[1], "NodeOpNameTaken");
+    let message = fixture.config.status.clone().unwrap().message.unwrap();
+    assert!(message.ends_with("under another name."), "{message}");
+    fixture.has_older_upgrade = false;
+    assert_eq!(fixture.reconcile(), "create");
 }
 
 #[test]
