@@ -57,6 +57,8 @@ impl Started<'_> {
 #[derive(Debug, Default)]
 pub(super) struct Log<'a> {
     started: Vec<Started<'a>>,
+    /// The last index in `started`, by stage and name.
+    last_start: BTreeMap<(&'a str, &'a str), usize>,
     /// The number of steps that had started, the file, and the rest from the name of the step on.
     errors: Vec<(usize, &'a str, &'a str)>,
     /// The first line of each error that quotes a command, from that command on.
@@ -76,10 +78,11 @@ impl<'a> Log<'a> {
                 let error = rest.split_once(" on stage ");
                 let error = error.map(|(file, rest)| (log.started.len(), file, rest));
                 log.errors.extend(error);
-            } else if let Some(rest) = after("Processing stage step '") {
-                let name = rest.rsplit_once("'. (");
-                let started = name.map(|(log_name, _)| Started { stage, log_name });
-                log.started.extend(started);
+            } else if let Some(rest) = after("Processing stage step '")
+                && let Some((log_name, _)) = rest.rsplit_once("'. (")
+            {
+                log.last_start.insert((stage, log_name), log.started.len());
+                log.started.push(Started { stage, log_name });
             } else if let Some(rest) = after("Running stage: ") {
                 stage = rest.split(char::is_control).next().unwrap_or_default();
             }
@@ -95,7 +98,7 @@ impl<'a> Log<'a> {
     /// Returns `true` if this log of a killed process ends within the step, or before the step
     /// although it has no condition. `parallel` are its [`parallel_steps`].
     pub(super) fn ends_before_end_of(&self, step: &Step, parallel: &[&Step]) -> bool {
-        match self.started.iter().rposition(|started| started.is(step)) {
+        match self.last_start.get(&(&step.stage, &step.log_name)) {
             Some(index) => self.started[index + 1..]
                 .iter()
                 .all(|later| parallel.iter().any(|other| later.is(other))),
@@ -150,7 +153,10 @@ pub(super) fn parallel_steps<'a>(
 ) -> Vec<&'a Step> {
     let is_in_stage = |other: &Step| other.stage == step.stage;
     let mut parallel = Vec::new();
-    for chain in configs.split(|(_, steps)| !steps.iter().any(is_in_stage)) {
+    // The steps of a file are in the order of their stages.
+    let order = |step: &Step| boot_order(&step.stage);
+    let lacks_stage = |steps: &[Step]| steps.binary_search_by_key(&order(step), order).is_err();
+    for chain in configs.split(|(_, steps)| lacks_stage(steps)) {
         let is_ordered = !step.has_dependencies && chain.iter().any(|(file, _)| file == path);
         let steps = chain
             .iter()

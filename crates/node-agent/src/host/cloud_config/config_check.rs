@@ -11,7 +11,7 @@
 //! The agent's output quotes the file, so only line numbers leave this module. `--strict` keeps
 //! those quotes out of the journal, and out of the agent's own log, which every user can read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use kairos_host::cloud_config::{self, HEADER, Mistake, MistakeKind};
 use kairos_host::commands::Commands;
@@ -68,7 +68,10 @@ pub(crate) fn check(commands: &Commands, text: &str, scope: Scope<'_>) -> Result
 
     let config = match scope {
         Scope::Steps { before } => {
-            edited(&config, &[&cloud_config::parse(before).unwrap_or_default()])
+            let before = cloud_config::parse(before).unwrap_or_default();
+            let mut old = Entries::new();
+            collect_entries(&before, &[], &mut old);
+            edited(&config, &[], &old)
         }
         Scope::WholeFile => config,
     };
@@ -92,23 +95,30 @@ pub(crate) fn check(commands: &Commands, text: &str, scope: Scope<'_>) -> Result
     Ok(Checked::Passed)
 }
 
-/// Returns `new` without the entries that one of `old` has too. An edit may move the items of a
-/// list, so each is compared with all old ones. The items keep their indexes.
-fn edited(new: &Value, old: &[&Value]) -> Value {
+/// The entries of all maps, each with the keys that lead to it. An edit may move the items of a
+/// list, so their indexes do not count.
+type Entries<'a> = HashSet<(Vec<&'a str>, &'a Value)>;
+
+fn collect_entries<'a>(value: &'a Value, keys: &[&'a str], all: &mut Entries<'a>) {
+    for item in value.as_array().into_iter().flatten() {
+        collect_entries(item, keys, all);
+    }
+    for (key, value) in value.as_object().into_iter().flatten() {
+        let keys = [keys, &[key]].concat();
+        collect_entries(value, &keys, all);
+        all.insert((keys, value));
+    }
+}
+
+/// Returns `new`, to which `keys` lead, without the `old` entries. Items keep their indexes.
+fn edited(new: &Value, keys: &[&str], old: &Entries<'_>) -> Value {
     match new {
-        Value::Array(items) => {
-            let old: Vec<_> = old
-                .iter()
-                .filter_map(|old| old.as_array())
-                .flatten()
-                .collect();
-            items.iter().map(|item| edited(item, &old)).collect()
-        }
+        Value::Array(items) => items.iter().map(|item| edited(item, keys, old)).collect(),
         Value::Object(entries) => entries
             .iter()
             .filter_map(|(key, value)| {
-                let old: Vec<_> = old.iter().filter_map(|old| old.get(key)).collect();
-                (!old.contains(&value)).then(|| (key, edited(value, &old)))
+                let entry = ([keys, &[key]].concat(), value);
+                (!old.contains(&entry)).then(|| (key, edited(value, &entry.0, old)))
             })
             .collect(),
         _ => new.clone(),

@@ -50,6 +50,10 @@ struct Declaration {
     is_conditional: bool,
 }
 
+/// The device and the inode of a file.
+type Inode = (u64, u64);
+/// The last line with each item, for each [`Item::place`] that was read.
+type KnownLines = BTreeMap<String, BTreeMap<Item, Vec<u8>>>;
 type Declared = BTreeMap<Item, Vec<Declaration>>;
 
 fn declared(steps: impl IntoIterator<Item = Step>) -> Declared {
@@ -94,16 +98,32 @@ impl Item {
         format!("{kind}-{}", short_hash(id.as_bytes()))
     }
 
-    /// Returns the value of the item if this line of its file has it.
-    fn value_in<'a>(&self, line: &'a [u8]) -> Option<&'a str> {
+    /// Returns what the items of one file have in common.
+    fn place(&self) -> &str {
+        match self {
+            Self::File(path) => path,
+            Self::TimeSetting { file, .. } => file,
+            Self::SshKey(key) => &key.user,
+        }
+    }
+
+    /// Returns the item that a line of this item's file has, and its value.
+    fn parse_line<'a>(&self, line: &'a [u8]) -> Option<(Self, &'a str)> {
         let line = str::from_utf8(line).ok()?.trim();
         match self {
             Self::File(_) => None,
-            Self::TimeSetting { key, .. } => {
-                let (name, value) = line.split_once('=')?;
-                (name.trim() == key).then(|| value.trim().trim_matches(['`', '"']))
+            Self::TimeSetting { file, .. } => {
+                let (key, value) = line.split_once('=')?;
+                let key = key.trim().to_owned();
+                Some((
+                    Self::TimeSetting { file, key },
+                    value.trim().trim_matches(['`', '"']),
+                ))
             }
-            Self::SshKey(key) => (line == key.key).then_some(line),
+            Self::SshKey(SshKey { user, .. }) => {
+                let (user, key) = (user.clone(), line.to_owned());
+                Some((Self::SshKey(SshKey { user, key }), line))
+            }
         }
     }
 }
@@ -117,8 +137,8 @@ pub(super) struct Edit<'a> {
     others: BTreeSet<Item>,
     /// The `authorized_keys` of each user.
     key_files: BTreeMap<String, String>,
-    /// The device and the inode of each declared file that exists before the edit.
-    inodes: BTreeMap<Item, (u64, u64)>,
+    /// The inode of each declared file that exists before the edit.
+    inodes: BTreeMap<Item, Inode>,
 }
 
 impl<'a> Edit<'a> {
@@ -160,6 +180,9 @@ impl<'a> Edit<'a> {
         let mut directory = DirBuilder::new();
         directory.recursive(true).mode(0o700);
         let added = self.new.keys().filter(|item| !self.old.contains_key(item));
+        let recorded = self.others.iter().filter(|other| self.has_record(other));
+        let aliases = self.by_inode(self.old.keys().chain(recorded));
+        let mut known = KnownLines::new();
         for item in added {
             // If nothing declares the item, a record is left over, and may be out of date.
             if self.others.contains(item) && self.has_record(item) {
@@ -168,19 +191,14 @@ impl<'a> Edit<'a> {
             let record = self.record(item);
             let absent = record.with_extension(ABSENT);
             // The file then already has the content of a cloud config.
-            let alias = self
-                .others
-                .iter()
-                .filter(|other| self.is_alias(item, other) && self.has_record(other))
-                .chain(self.old.keys().filter(|old| self.is_alias(item, old)))
-                .next();
-            let keep = || {
+            let alias = self.inodes.get(item).and_then(|inode| aliases.get(inode));
+            let mut keep = || {
                 directory.create(self.host.join(ORIGINALS))?;
                 unless_missing(fs::remove_file(&record))?;
                 unless_missing(fs::remove_file(&absent))?;
                 let has_original = match alias {
                     Some(alias) => if_exists(fs::hard_link(self.record(alias), &record))?.is_some(),
-                    None => self.copy(item, &record)?,
+                    None => self.copy(item, &record, &mut known)?,
                 };
                 if !has_original {
                     fs::write(&absent, "")?;
@@ -193,17 +211,21 @@ impl<'a> Edit<'a> {
     }
 
     /// Returns `false` if the node does not have the item.
-    fn copy(&self, item: &Item, record: &Path) -> io::Result<bool> {
+    fn copy(&self, item: &Item, record: &Path, known: &mut KnownLines) -> io::Result<bool> {
         let Some((file, metadata)) = self.file_of(item)? else {
             return Ok(false);
         };
         if let Item::File(_) = item {
             return replace(record, fs::File::open(file)?, &metadata).map(|()| true);
         }
-        let content = fs::read(file)?;
-        let line = lines(&content).rfind(|line| item.value_in(line).is_some());
+        if !known.contains_key(item.place()) {
+            let with_item = |line: &[u8]| Some((item.parse_line(line)?.0, line.to_vec()));
+            let items = lines(&fs::read(file)?).filter_map(with_item).collect();
+            known.insert(item.place().to_owned(), items);
+        }
+        let line = known.get(item.place()).and_then(|lines| lines.get(item));
         line.map_or(Ok(false), |line| {
-            replace(record, line, &metadata).map(|()| true)
+            replace(record, line.as_slice(), &metadata).map(|()| true)
         })
     }
 
@@ -211,12 +233,13 @@ impl<'a> Edit<'a> {
     pub(super) fn take_back_dropped(&self) -> anyhow::Result<Vec<String>> {
         let mut changed = Vec::new();
         let mut has_remote_keys = false;
+        let kept = self.by_inode(self.new.keys().chain(&self.others));
+        let mut rewritten = BTreeSet::new();
         for (item, declarations) in self.dropped() {
             if self
-                .new
-                .keys()
-                .chain(&self.others)
-                .any(|kept| self.is_alias(item, kept))
+                .inodes
+                .get(item)
+                .is_some_and(|inode| kept.contains_key(inode))
             {
                 continue;
             }
@@ -231,8 +254,9 @@ impl<'a> Edit<'a> {
                     }
                 }
                 Item::TimeSetting { .. } | Item::SshKey(_) => {
-                    self.take_back_line(item, declarations)
-                        .with_context(failed)?;
+                    if rewritten.insert(item.place()) {
+                        self.take_back_lines(item).with_context(failed)?;
+                    }
                 }
             }
         }
@@ -261,8 +285,7 @@ impl<'a> Edit<'a> {
                 None => !declaration.is_conditional,
             };
         }
-        let original = self.original(item)?;
-        match original {
+        match if_exists(fs::File::open(self.record(item)))? {
             Some(original) if is_as_declared => replace(&file, &original, &original.metadata()?)?,
             None if is_as_declared => fs::remove_file(file)?,
             // No step has run on this node, or an earlier attempt has put the original back.
@@ -272,37 +295,37 @@ impl<'a> Edit<'a> {
         Ok(Outcome::Gone)
     }
 
-    fn take_back_line(&self, item: &Item, declarations: &[Declaration]) -> io::Result<()> {
+    /// Takes back all dropped lines in the file of this item.
+    fn take_back_lines(&self, item: &Item) -> io::Result<()> {
         let Some((file, metadata)) = self.file_of(item)? else {
             return Ok(());
         };
-        let mut original = Vec::new();
-        if let Some(mut record) = self.original(item)? {
-            // The key was authorized before.
-            if let Item::SshKey(_) = item {
-                return Ok(());
-            }
-            record.read_to_end(&mut original)?;
-            original = [original.trim_ascii_end(), b"\n"].concat();
-        }
-        let is_declared = |value: &str| {
-            declarations.iter().any(|declaration| {
-                let declared = declaration.value.as_deref();
-                declared.is_none_or(|declared| declared == value.as_bytes())
-            })
-        };
         let before = fs::read(&file)?;
-        let after: Vec<u8> = lines(&before)
-            .flat_map(|line| match item.value_in(line) {
-                Some(value) if is_declared(value) => original.as_slice(),
-                Some(_) | None => line,
-            })
-            .copied()
-            .collect();
+        let mut after = Vec::new();
+        for line in lines(&before) {
+            let parsed = item.parse_line(line);
+            let Some((item, _)) = parsed.filter(|(item, value)| self.drops(item, value)) else {
+                after.extend(line);
+                continue;
+            };
+            if let Some(original) = if_exists(fs::read(self.record(&item)))? {
+                after.extend([original.trim_ascii_end(), b"\n"].concat());
+            }
+        }
         if after != before {
             replace(&file, after.as_slice(), &metadata)?;
         }
         Ok(())
+    }
+
+    /// Returns `true` if the edit drops the item, and the old version has given it this value.
+    fn drops(&self, item: &Item, value: &str) -> bool {
+        let mut declarations = self.old.get(item).into_iter().flatten();
+        !self.is_kept(item)
+            && declarations.any(|declaration| {
+                let declared = declaration.value.as_deref();
+                declared.is_none_or(|declared| declared == value.as_bytes())
+            })
     }
 
     /// Removes the records of the dropped items.
@@ -314,14 +337,18 @@ impl<'a> Edit<'a> {
     }
 
     fn dropped(&self) -> impl Iterator<Item = (&Item, &Vec<Declaration>)> {
-        self.old
-            .iter()
-            .filter(|(item, _)| !self.new.contains_key(item) && !self.others.contains(item))
+        self.old.iter().filter(|(item, _)| !self.is_kept(item))
     }
 
-    fn is_alias(&self, item: &Item, other: &Item) -> bool {
-        let inode = self.inodes.get(item);
-        inode.is_some() && inode == self.inodes.get(other)
+    fn is_kept(&self, item: &Item) -> bool {
+        self.new.contains_key(item) || self.others.contains(item)
+    }
+
+    /// Returns the last of these items for each existing file.
+    fn by_inode<'i>(&self, items: impl Iterator<Item = &'i Item>) -> BTreeMap<Inode, &'i Item> {
+        items
+            .filter_map(|item| Some((*self.inodes.get(item)?, item)))
+            .collect()
     }
 
     fn has_record(&self, item: &Item) -> bool {
@@ -331,10 +358,6 @@ impl<'a> Edit<'a> {
 
     fn record(&self, item: &Item) -> PathBuf {
         self.host.join(ORIGINALS).join(item.record_name())
-    }
-
-    fn original(&self, item: &Item) -> io::Result<Option<fs::File>> {
-        if_exists(fs::File::open(self.record(item)))
     }
 
     /// Returns `None` for the key of a user who does not exist.
@@ -369,7 +392,7 @@ enum Outcome {
     Changed,
 }
 
-fn lines(content: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+fn lines(content: &[u8]) -> impl Iterator<Item = &[u8]> {
     content.split_inclusive(|byte| *byte == b'\n')
 }
 
