@@ -5,7 +5,7 @@ mod auth;
 pub(super) mod build_args;
 mod cloud_config;
 pub(super) mod customize;
-mod dockerfile;
+pub(super) mod dockerfile;
 mod live_system;
 pub(super) mod overlay;
 pub(crate) mod template;
@@ -209,21 +209,17 @@ fn render(layout: &Layout, plan: &Plan) -> Result<Rendered> {
         secrets = secret_values(layout, &source)?;
     }
     let values = secrets.clone().into_iter().chain(values).collect();
+    let mut redactor = Redactor::default();
+    for (name, value) in &secrets {
+        redactor.add_value(name, value);
+    }
     let rendered = template::render(&source, &values).map_err(|error| {
-        let mut redactor = Redactor::default();
-        for (name, value) in &secrets {
-            redactor.add_value(name, value);
-        }
         let error = redactor.redact(&error.to_string());
         anyhow!("failed to render {name}: {error}")
     })?;
     // Later steps run the image's binaries, which can read the saved values. So keep only the
     // values that the Dockerfile contains anyway.
-    secrets.retain(|name, value| {
-        let mut redactor = Redactor::default();
-        redactor.add_value(name, value);
-        redactor.redact(&rendered.text) != rendered.text
-    });
+    redactor.retain_shown(&mut secrets, &rendered.text);
     let warnings = rendered.warnings(match plan.form {
         Form::Nested => "image.ociSpec.templateValues",
         Form::Legacy => "dockerfileTemplateValues",

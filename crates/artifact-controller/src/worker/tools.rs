@@ -3,6 +3,7 @@
 
 mod command_errors;
 mod context;
+mod instructions;
 pub(crate) mod last_error;
 pub(super) mod process;
 pub(super) mod redact;

@@ -13,6 +13,8 @@ pub(crate) struct Dockerfile<'a> {
     escape: char,
     /// Each instruction on one line, without its here-documents.
     instructions: Vec<String>,
+    /// The index of the first line of each instruction.
+    starts: Vec<usize>,
     /// The index of the last line with text of an instruction, if that line is continued.
     open_line: Option<usize>,
 }
@@ -24,6 +26,7 @@ impl<'a> Dockerfile<'a> {
         let last_index: BTreeMap<&str, usize> =
             lines.iter().map(|line| line.trim()).zip(0..).collect();
         let mut instructions = Vec::new();
+        let mut starts = Vec::new();
         let mut current = String::new();
         let mut open_line = None;
         let mut remaining = lines.iter().enumerate();
@@ -31,6 +34,9 @@ impl<'a> Dockerfile<'a> {
             // Neither an empty line nor a comment ends a continued instruction.
             if without_filler(line, escape).is_empty() || line.trim_start().starts_with('#') {
                 continue;
+            }
+            if open_line.is_none() {
+                starts.push(index);
             }
             let continued = line.trim_end().strip_suffix(escape);
             current.push_str(continued.unwrap_or(line));
@@ -53,8 +59,22 @@ impl<'a> Dockerfile<'a> {
             lines,
             escape,
             instructions,
+            starts,
             open_line,
         }
+    }
+
+    /// Returns for each stage the index of the first line of each instruction, from its `FROM` on.
+    pub(crate) fn stages(&self) -> Vec<Vec<usize>> {
+        let mut stages = Vec::new();
+        for (instruction, start) in self.instructions.iter().zip(&self.starts) {
+            if arguments(instruction, "FROM").is_some() {
+                stages.push(vec![*start]);
+            } else if let Some(stage) = stages.last_mut() {
+                stage.push(*start);
+            }
+        }
+        stages
     }
 
     /// Returns `true` if there is a `FROM`.

@@ -5,6 +5,7 @@
 //! `.git` differs after each clone of the same commit. Files that only a wildcard excludes are
 //! hashed: that may cause an unnecessary build, but never hides a change.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
@@ -31,7 +32,7 @@ pub(crate) fn hash(context: &Path) -> Result<String> {
         let name = path.strip_prefix(context)?;
         // Always hash the ignore file itself, because it determines which files COPY sees.
         let is_ignore_file = IGNORE_FILES.iter().any(|known| name == Path::new(known));
-        if !is_ignore_file && ignored.iter().any(|ignored| ignored == name) {
+        if !is_ignore_file && ignored.contains(name) {
             continue;
         }
         let metadata = with_path("read", &path, path.symlink_metadata())?;
@@ -70,7 +71,7 @@ fn sorted_paths(directory: &Path) -> Result<Vec<PathBuf>> {
 
 /// Returns the paths that the ignore file excludes by name. Returns none if the file contains a `!`
 /// pattern, because that may re-include a file below any of them.
-fn ignored_paths(context: &Path) -> Vec<PathBuf> {
+fn ignored_paths(context: &Path) -> BTreeSet<PathBuf> {
     let text = IGNORE_FILES
         .iter()
         .map(|name| context.join(name))
@@ -78,7 +79,7 @@ fn ignored_paths(context: &Path) -> Vec<PathBuf> {
         .and_then(|path| fs::read_to_string(path).ok())
         .unwrap_or_default();
     if text.contains('!') {
-        return Vec::new();
+        return BTreeSet::new();
     }
     text.lines()
         .filter(|line| !line.starts_with('#') && !line.contains(['*', '?', '[', '\\']))

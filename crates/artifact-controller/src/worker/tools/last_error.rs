@@ -6,6 +6,7 @@ use console::strip_ansi_codes;
 use kairos_host::output::shorten;
 
 use super::command_errors::{CommandErrors, message_of};
+use super::instructions::{FAILED, FAILED_OMITTED};
 
 /// Maximum length of the result. The kubelet truncates the termination messages of a Pod to an
 /// equal share of 12 KiB, which is about 870 bytes for the largest build.
@@ -16,27 +17,12 @@ const MAX_PART_BYTES: usize = 200;
 const MAX_LINES: usize = 200;
 const BEFORE_OUTPUT: &str = ", after the output: ";
 const SEPARATOR: &str = " | ";
-/// What precedes the instruction in buildah's error.
-const FAILED_INSTRUCTION: &str = "building at STEP \"";
-/// The start of buildah's error about the syntax of a Dockerfile.
-const PARSE_ERROR: &str = "parsing main Dockerfile";
 /// What precedes and follows the reasons for which kairos-init rejects an image, since v4.8.0. The
 /// rest of that line advises flags, which an OSArtifact cannot set.
 const REJECTION: (&str, &str) = (
     "Error: this system cannot become a Kairos system: ",
     " (run 'kairos-init check'",
 );
-const KEYWORDS: &str = "ADD ARG CMD COPY ENTRYPOINT ENV EXPOSE FROM HEALTHCHECK LABEL MAINTAINER \
-    ONBUILD RUN SHELL STOPSIGNAL USER VOLUME WORKDIR";
-
-/// Whether an error may quote the instruction of a Dockerfile.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Instruction {
-    #[default]
-    Quoted,
-    /// Only its keyword, because the rest may come from a Secret.
-    Omitted,
-}
 
 /// The last informative lines of a tool's output since the current instruction began.
 #[derive(Debug, Default)]
@@ -79,7 +65,7 @@ impl Tail {
     /// Returns the cause of the tool's failure as one line. Usually this is the tool's last line.
     /// If a command within the tool has failed, that line has only an exit status, so the preceding
     /// output is appended. If the tool has logged the errors of that command, they come first.
-    pub(crate) fn cause(mut self, instruction: Instruction) -> Option<String> {
+    pub(crate) fn cause(mut self) -> Option<String> {
         if let Some(reasons) = self.rejection {
             return Some(format!(
                 "kairos-init rejects the base image: {reasons}. Choose another one, or install \
@@ -88,28 +74,12 @@ impl Tail {
         }
         let error = self.lines.pop_back()?;
         let error = error.trim_start();
-        let error = match (error.split_once(FAILED_INSTRUCTION), instruction) {
-            // Some of these errors quote a word of the Dockerfile.
-            (None, Instruction::Omitted) if error.contains(PARSE_ERROR) => {
-                return Some(format!("Error: {PARSE_ERROR}: an instruction is malformed"));
-            }
-            (None, _) if !is_secondary_error(error) => return Some(error.to_owned()),
-            (Some((before, quoted)), Instruction::Omitted) => {
-                let (_, cause) = quoted.rsplit_once("\": ").unwrap_or_default();
-                let keyword = quoted.split([' ', '\t', '"']).next().unwrap_or_default();
-                // For any other word, the error and the output before it repeat the whole line.
-                if !KEYWORDS.split(' ').any(|known| known == keyword) {
-                    return Some(format!("{before}a line has an unknown instruction"));
-                }
-                format!("{before}an instruction {keyword} failed: {cause}")
-            }
-            _ => error.to_owned(),
-        };
+        let is_about_instruction = error.contains(FAILED) || error.contains(FAILED_OMITTED);
         let lines = without_usage(&self.lines);
-        if lines.is_empty() {
-            return Some(error);
+        if !is_about_instruction && !is_secondary_error(error) || lines.is_empty() {
+            return Some(error.to_owned());
         }
-        let error = shorten(&error, MAX_PART_BYTES);
+        let error = shorten(error, MAX_PART_BYTES);
         let error = [self.command_errors.lines(), vec![&error]]
             .concat()
             .join(SEPARATOR);
@@ -271,7 +241,7 @@ mod tests {
     fn cause(output: &str) -> String {
         let mut tail = Tail::default();
         output.split('\n').for_each(|line| tail.push(line));
-        tail.cause(Instruction::Quoted).unwrap()
+        tail.cause().unwrap()
     }
 
     #[test]

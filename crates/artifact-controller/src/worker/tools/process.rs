@@ -77,14 +77,19 @@ fn forward(
 ) -> io::Result<Option<String>> {
     let mut output = BufReader::new(output);
     let mut tail = Tail::default();
+    let mut instructions = redactor.instructions.clone();
     while let Some(line) = read_line(&mut output)? {
-        if let Some(line) = redactor.filter_line(&line) {
+        let line = match &mut instructions {
+            Some(instructions) => instructions.omit(line),
+            None => Some(line),
+        };
+        if let Some(line) = line.and_then(|line| redactor.filter_line(&line)) {
             writeln!(log, "{line}")?;
             inspect(&line);
             tail.push(&line);
         }
     }
-    Ok(tail.cause(redactor.instruction))
+    Ok(tail.cause())
 }
 
 /// Returns the command for a tool. Our own executables come first in its `PATH`.

@@ -11,7 +11,7 @@ use clap::Args;
 use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
 use rustix::process::{Resource, getrlimit};
 
-use super::last_error::Instruction;
+use super::instructions::Instructions;
 use super::process::{ToolError, run_filtered};
 use super::redact::Redactor;
 use super::reuse;
@@ -19,7 +19,8 @@ use super::storage::with_usable_driver;
 use crate::plan::tools::buildah::{DEFAULT_LIMIT, FILE_LIMIT, PROCESS_LIMIT};
 use crate::plan::{Form, Plan, paths};
 use crate::worker::fs::{
-    Layout, clear_directory, create_directory, remove, secret_files, volume_content, with_path,
+    Layout, clear_directory, create_directory, read_text, remove, secret_files, volume_content,
+    with_path,
 };
 use crate::worker::inspect::system::is_kairos;
 use crate::worker::inspect::{bootable, bundles, trusted_boot};
@@ -71,7 +72,7 @@ pub(crate) struct Run {
     /// Omit output lines that quote a line of this file.
     #[arg(long, value_name = "FILE")]
     hide: Option<PathBuf>,
-    /// Keep the instruction of a Dockerfile that has failed out of the termination message.
+    /// Keep the instructions of the Dockerfile out of the log and the termination message.
     #[arg(long)]
     omit_instruction: bool,
     /// Instead of running the commands, write the previous build's image to this archive, if it was
@@ -255,7 +256,15 @@ impl Run {
     fn redactor(&self, layout: &Layout, plan: &Plan) -> Result<Redactor> {
         let mut redactor = Redactor::default();
         if self.omit_instruction {
-            redactor.instruction = Instruction::Omitted;
+            let read = |path| read_text(&layout.path(path), path);
+            let is_conversion = self.commands.contains(&paths::CONVERT_DOCKERFILE.into());
+            let built = if is_conversion {
+                paths::CONVERT_DOCKERFILE
+            } else {
+                paths::DOCKERFILE
+            };
+            let instructions = Instructions::new(&read(built)?, &read(paths::DOCKERFILE)?);
+            redactor.instructions = Some(instructions);
         }
         // Only the step that runs the user's instructions mounts the build Secrets.
         let mounted = Some(layout.path(paths::BUILD_SECRETS)).filter(|path| path.exists());
