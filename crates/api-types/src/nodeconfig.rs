@@ -90,8 +90,8 @@ pub const MAX_NAME_LENGTH: usize = 63;
     }
 )]
 #[x_kube(validation = Rule::new("has(self.cloudConfig) != has(self.cloudConfigRef)").message(
-    "set either cloudConfig or cloudConfigRef; to remove the file from the nodes, write \
-     cloudConfig: \"\""
+    "set either cloudConfig or cloudConfigRef; to replace one with the other, also set the old one \
+     to null, or swap them with kubectl edit"
 ))]
 #[x_kube(validation = Rule::new(FAILURE_RULE).message(FAILURE_MESSAGE))]
 pub struct NodeConfigSpec {

@@ -44,7 +44,7 @@
   rejected: set either cloudConfig or cloudConfigRef
 - case: two contents
   spec: {cloudConfig: "", cloudConfigRef: {name: tuning}}
-  rejected: set either cloudConfig or cloudConfigRef
+  rejected: set either cloudConfig or cloudConfigRef; to replace one with the other
 - case: a Secret of another namespace
   spec: {cloudConfigRef: {name: kube-system/tuning}}
   rejected: cloudConfigRef must name a Secret
