@@ -3,13 +3,15 @@
 //! The cordons of failed nodes are left to the [sweep](crate::teardown::sweep), as for a finished
 //! operation. So these cordons survive if a new NodeOp of the same name replaces the deleted one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::PodExt as _;
 use api_types::names::{LABEL_NODE, LABEL_OPERATION};
+use api_types::nodeconfig::config_name;
 use api_types::nodeop::{NodeOp, NodeOpStatus, NodeReason, NodeStatus, NodeStep};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{DeleteParams, ListParams, PropagationPolicy};
 use kube::{Resource as _, ResourceExt as _};
@@ -27,6 +29,7 @@ use crate::node::control_plane;
 use crate::objects::job_name;
 use crate::objects::label_value;
 use crate::objects::watchdog::is_resolving_pod;
+use crate::observe::owning_upgrade;
 use crate::state::entry::role;
 use crate::state::observed::{job_result, label};
 use crate::state::requeue::Outcome;
@@ -79,7 +82,11 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
     let deleted = deleted.map_or(now, |time| time.0);
     let is_in_time = now.duration_since(deleted) < MAX_RELEASE_WAIT;
 
-    let mut waits = stop_work(context, watched, now).await?;
+    let rebooting = match &stored {
+        Stored::Readable(node_op) => permitted_reboots(context, node_op, now).await?,
+        Stored::Unreadable(_) => BTreeSet::new(),
+    };
+    let mut waits = stop_work(context, watched, &rebooting, now).await?;
     let mut changed = BTreeMap::new();
     if let Stored::Readable(node_op) = &stored {
         for (name, entry) in changed_nodes(context, node_op, &waits) {
@@ -135,9 +142,43 @@ async fn stop_and_release(context: &Context, watched: &WatchedNodeOp) -> Result<
     })
 }
 
-/// Deletes the operation's Jobs and Pods. Returns the nodes where a command or a reboot may still
-/// run.
-async fn stop_work(context: &Context, node_op: &WatchedNodeOp, now: Timestamp) -> Result<Waits> {
+/// Returns the nodes whose reboot still happens, because only an edit of its NodeConfig has deleted
+/// the NodeOp. Nothing shows whether a deleted reboot Pod has run, so its node would stay cordoned
+/// until the deadline of that Pod.
+async fn permitted_reboots<'a>(
+    context: &Context,
+    node_op: &'a NodeOp,
+    now: Timestamp,
+) -> Result<BTreeSet<&'a str>> {
+    let nodes = context.nodes();
+    let entries = node_op
+        .status
+        .iter()
+        .flat_map(|status| &status.node_statuses);
+    let mut rebooting: BTreeSet<&str> = entries
+        .filter(|(name, entry)| {
+            config_name(node_op).is_some()
+                && entry.internal.reboot_not_after > Some(Time(now))
+                && nodes
+                    .get(*name)
+                    .is_some_and(|node| may_be_rebooting(node, entry, now))
+        })
+        .map(|(name, _)| name.as_str())
+        .collect();
+    if !rebooting.is_empty() && owning_upgrade::hold(context, node_op).await?.is_some() {
+        rebooting.clear();
+    }
+    Ok(rebooting)
+}
+
+/// Deletes the operation's Jobs and Pods, except the reboot Pods of the `rebooting` nodes. Returns
+/// the nodes where a command or a reboot may still run.
+async fn stop_work(
+    context: &Context,
+    node_op: &WatchedNodeOp,
+    rebooting: &BTreeSet<&str>,
+    now: Timestamp,
+) -> Result<Waits> {
     let owner = Owner::from_node_op(node_op);
     let mut waits = Waits::new();
     let mut jobs = cleanup::list::<Job>(context, &owner).await?;
@@ -166,6 +207,12 @@ async fn stop_work(context: &Context, node_op: &WatchedNodeOp, now: Timestamp) -
     for pod in cleanup::list::<Pod>(context, &owner).await? {
         let is_of_job = jobs.iter().any(|job| is_controlled_by(&pod, job));
         if !is_of_job && (!is_controlled_by(&pod, node_op) || is_resolving_pod(&pod)) {
+            continue;
+        }
+        if is_reboot_pod(&pod)
+            && let Some(node) = label(&pod, LABEL_NODE).filter(|node| rebooting.contains(node))
+        {
+            waits.insert(node.to_owned(), "its reboot".to_owned());
             continue;
         }
         cleanup::delete_pod(context, &pod).await?;

@@ -54,6 +54,27 @@ fn owned_by_node_config() -> World {
     world
 }
 
+/// An edit of a NodeConfig deletes its NodeOp.
+#[tokio::test(start_paused = true)]
+async fn edit_of_node_config_lets_permitted_reboot_happen() {
+    for is_edit in [true, false] {
+        let mut world = owned_by_node_config();
+        world.patch(NODE_OP, json!({"spec": {"fallbackAfterSeconds": 600}}));
+        world.reach("a", NodeStep::Rebooting).await;
+        assert_eq!(count(&world, "-reboot"), 1);
+        if !is_edit {
+            world.remove(CONFIG);
+        }
+        delete_operation(&world);
+        run_for(&mut world, 20).await;
+        assert_eq!(count(&world, "-reboot"), usize::from(is_edit));
+        world.boot("a", "boot-2");
+        run_for(&mut world, 20).await;
+        assert_eq!(count(&world, "-reboot"), 0);
+        assert_eq!(count(&world, "-resolve"), 1);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn node_config_pause_or_deletion_holds_without_its_controller() {
     for change in [
