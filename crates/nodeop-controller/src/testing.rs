@@ -248,6 +248,8 @@ enum Rejected {
 
 /// For [`World::reject`]: a 429 that asks for a minute without requests.
 pub(crate) const THROTTLED: u16 = 1;
+/// Stands for the answer of the admission plugin `NamespaceLifecycle` in a deleted namespace.
+pub(crate) const TERMINATING: u16 = 2;
 
 /// A cluster of plain objects, in which nothing happens by itself, and a controller with fresh
 /// caches. Its tests need a runtime with paused time.
@@ -288,6 +290,12 @@ impl World {
                             429,
                             json!({"kind": "Status", "code": 429, "details": details}),
                         )
+                    }
+                    TERMINATING => {
+                        let cause = json!({"reason": "NamespaceTerminating"});
+                        let status = json!({"kind": "Status", "code": 403, "reason": "Forbidden",
+                            "details": {"causes": [cause]}});
+                        Reply::Json(403, status)
                     }
                     code => Reply::rejection(code, "Forbidden"),
                 };

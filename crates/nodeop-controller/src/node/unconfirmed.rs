@@ -16,7 +16,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
-use operator_runtime::api::{Creation, Result};
+use operator_runtime::api::{ApiError, Creation, Result};
 use workload_rules::owner::controller;
 use workload_rules::placement::has_substitute;
 
@@ -96,6 +96,15 @@ pub(crate) async fn resolve(
         }
         None => match context.requests.create::<Pod>(&pod).await? {
             Creation::New(pod) | Creation::Exists(pod) => Arc::new(pod),
+            // No Pod will ever run. The watchdog of a Ready node that loses its claim undoes the
+            // change without a reboot.
+            Creation::Failed(error) if is_namespace_deleted(&error) && node.is_ready() => {
+                let cause = sentences([
+                    "The namespace is being deleted",
+                    &describe_unresolved(node_op),
+                ]);
+                return Ok(Progress::Failed(cause.into()));
+            }
             Creation::Failed(error) => {
                 let cause = explain_error(&error).unwrap_or(format!("The controller {error}."));
                 return Ok(Progress::Pending(cause));
@@ -144,6 +153,17 @@ pub(crate) async fn resolve(
         cleanup::delete_pod(context, &pod).await?;
     }
     pending(&format!("A Pod has failed: {failure}"))
+}
+
+/// The cause is that of the admission plugin `NamespaceLifecycle`.
+fn is_namespace_deleted(error: &ApiError) -> bool {
+    let details = error.status().and_then(|status| status.details.as_ref());
+    details.is_some_and(|details| {
+        details
+            .causes
+            .iter()
+            .any(|cause| cause.reason == "NamespaceTerminating")
+    })
 }
 
 /// Returns `true` if a Pod of the node's Job could still change files after their restore. The Job

@@ -384,6 +384,7 @@ mod configuration {
     use api_types::agent::StepResult;
 
     use super::*;
+    use crate::testing::TERMINATING;
 
     async fn at_step(step: NodeStep) -> World {
         let verify = json!({"command": ["check"], "activeDeadlineSeconds": 100});
@@ -479,6 +480,23 @@ mod configuration {
             world.reconcile().await.unwrap();
             assert_failed(&world, "a", NodeReason::CommandFailed, expected);
             assert_eq!(world.claim_and_cordon("a"), (false, true));
+        }
+    }
+
+    /// The watchdog of a Ready node that loses its claim restores the files without a reboot.
+    #[tokio::test(start_paused = true)]
+    async fn deleted_namespace_releases_node_once_it_is_ready() {
+        for step in [NodeStep::Running, NodeStep::Verifying] {
+            let mut world = at_step(step).await;
+            world.set_ready("a", false);
+            world.reject("POST /api/v1/namespaces/shop/pods", TERMINATING);
+            delete_operation(&world);
+            run_for(&mut world, 60).await;
+            assert_eq!(world.claim_and_cordon("a"), (true, true));
+            world.set_ready("a", true);
+            world.reconcile().await.unwrap();
+            assert_eq!(world.claim_and_cordon("a"), (false, false));
+            assert!(world.get(NODE_OP).is_null());
         }
     }
 
