@@ -139,8 +139,8 @@ impl NextStep {
                     .to_owned(),
             ),
             Self::CheckRegistry => Some(
-                "Check the Pod's image and its registry, and retry. If only upgraded nodes cannot \
-                 pull it, fix spec.image."
+                "Retry when the Pod's image can be pulled. If only upgraded nodes cannot pull it, \
+                 fix spec.image."
                     .to_owned(),
             ),
             Self::CheckWorkload => Some(

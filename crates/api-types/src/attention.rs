@@ -12,7 +12,7 @@ pub enum Attention {
     NotNeeded,
     /// The cause often ends by itself, as when storage rebuilds a replica.
     IfItLasts,
-    /// Waiting does not help, so the plugin stops watching.
+    /// Waiting does not help, or may take hours, so the plugin stops watching.
     Now,
 }
 

@@ -5,6 +5,10 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::skip_serializing_none;
+
+/// For how many hours an operation with the reason `ClusterDegraded` waits before it fails.
+pub const MAX_WAIT_HOURS: i64 = 12;
 
 /// Some taints and devices of a node.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +27,16 @@ impl TaintsAndDevices {
     pub fn is_empty(&self) -> bool {
         self.taints.is_empty() && self.devices.is_empty()
     }
+}
+
+/// What decides which Pods fit a node.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct NodeResources {
+    /// A hash of its labels and taints.
+    pub labels_and_taints: String,
+    /// Its allocatable resources.
+    pub allocatable: BTreeMap<String, String>,
 }
 
 /// What was Ready in the whole cluster before the reboots.
@@ -74,4 +88,46 @@ pub struct BaselineWait {
     pub elapsed_seconds: i64,
     /// Time at which elapsedSeconds was last brought up to date.
     pub updated: Time,
+}
+
+/// The damage that has stalled an operation, although nothing points to a node as its cause.
+#[skip_serializing_none]
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Damage {
+    /// The workloads that are counted after every node, each with the Ready Pods that it needs.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub workloads: BTreeMap<String, u32>,
+    /// The nodes that had succeeded at the last count.
+    pub counted: SucceededNodes,
+    /// Time at which the operation fails if it is stalled.
+    pub deadline: Option<Time>,
+    /// Set while no further node starts.
+    pub wait: Option<DamageWait>,
+}
+
+/// The wait of an operation until its damage is over.
+#[skip_serializing_none]
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct DamageWait {
+    /// Time at which the operation stalls. Not set once it has stalled.
+    pub stall_time: Option<Time>,
+    /// The workload that the cause is about. Empty for a health check.
+    pub workload: String,
+    /// What has not recovered, and what to check.
+    pub cause: String,
+    /// For each node that has not failed for them: the workloads that lack an image or a node.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub excused: BTreeMap<String, BTreeMap<String, u32>>,
+    /// True if the health checks have to pass too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_health: bool,
+    /// For the hash of each changed node: a hash of its boot and its cordon.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub changed_nodes: BTreeMap<String, String>,
+    /// Time since which no count has found damage.
+    pub whole_since: Option<Time>,
+    /// Time since which an excused workload has had a broken Pod on a changed node.
+    pub broken_since: Option<Time>,
 }

@@ -26,8 +26,8 @@ pub mod types {
     /// True while a NodeOp or NodeOpUpgrade is in progress or waiting. Otherwise the condition is
     /// absent.
     pub const RECONCILING: &str = "Reconciling";
-    /// True when the object has failed or its spec must be corrected. Otherwise the condition is
-    /// absent.
+    /// True when the object has failed, its spec must be corrected, or it waits with the reason
+    /// `ClusterDegraded`. Otherwise the condition is absent.
     pub const STALLED: &str = "Stalled";
     /// True while work is in progress. When False, the reason names the blocker.
     pub const PROGRESSING: &str = "Progressing";
@@ -41,6 +41,15 @@ pub fn has_finished(conditions: &[Condition]) -> bool {
         .any(|known| known.status == "True" && ends.contains(&&*known.type_))
 }
 
+/// Returns `true` if an operation with these conditions has stalled with `ClusterDegraded`, and
+/// continues by itself if the cluster recovers.
+pub fn awaits_recovery(conditions: &[Condition]) -> bool {
+    !has_finished(conditions)
+        && conditions.iter().any(|known| {
+            known.type_ == types::PROGRESSING && known.reason == Reason::ClusterDegraded
+        })
+}
+
 /// Derives the conditions Ready, Reconciling and Stalled. Flux waits for objects with kstatus,
 /// which reads these conditions to tell whether an object is in progress, has succeeded or has
 /// failed.
@@ -52,16 +61,16 @@ pub fn add_kstatus(conditions: &mut Vec<Condition>) {
         return;
     };
     let is_done = complete.status == "True";
-    let needs_edit = matches!(
+    let is_stalled = matches!(
         Reason::from_condition(&failed),
-        Some(Reason::InvalidSpec | Reason::Unsupported)
+        Some(Reason::InvalidSpec | Reason::Unsupported | Reason::ClusterDegraded)
     );
     conditions.push(Condition {
         type_: types::READY.to_owned(),
         ..complete
     });
     if !is_done {
-        let name = if failed.status == "True" || needs_edit {
+        let name = if failed.status == "True" || is_stalled {
             types::STALLED
         } else {
             types::RECONCILING

@@ -128,6 +128,10 @@ pub const VALUE_UPGRADE: &str = "upgrade";
 /// for the new NodeOp.
 pub const ANNOTATION_REPLACED: &str = "operator.kairos.io/replaced";
 
+/// Annotation on a NodeOp, with [`VALUE_TRUE`]: another request is queued behind it, so it fails
+/// with `ClusterDegraded` instead of waiting for the cluster to recover.
+pub const ANNOTATION_STOP_WAITING: &str = "operator.kairos.io/stop-waiting";
+
 /// Annotation on a finished NodeOp or NodeOpUpgrade, which keeps it finished after a restore. Its
 /// value is a [`Finished`](crate::finished::Finished).
 pub const ANNOTATION_FINISHED: &str = "operator.kairos.io/finished";

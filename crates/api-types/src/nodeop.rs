@@ -37,10 +37,10 @@ pub use fallback::{FallbackPhase, NodeFallback};
 pub use image::{ImageSource, PendingLookup, ResolvedImage};
 pub use inputs::{InputMount, InputVolume, Inputs};
 pub use status::{
-    CordonOwner, ExpectedWatchdog, InternalStatus, KeptVolume, NodeCounts, NodeOpStatus, NodePhase,
-    NodeState, NodeStatus, NodeStep, NodeWarning, OperationScope, PendingFailure, Phase,
-    PreflightBasis, RebootStatus, Recheck, ReplacementPhase, ReplacementWait, Soak, Stall, Timers,
-    UnconfirmedChange, WorkloadPhase, WorkloadWait,
+    CordonOwner, DrainTrial, ExpectedWatchdog, InternalStatus, KeptVolume, NodeCounts,
+    NodeOpStatus, NodePhase, NodeState, NodeStatus, NodeStep, NodeWarning, OperationScope,
+    PendingFailure, Phase, PreflightBasis, RebootStatus, Recheck, ReplacementPhase,
+    ReplacementWait, Soak, Stall, Timers, UnconfirmedChange, WorkloadPhase, WorkloadWait,
 };
 
 // The fields mean what they mean in the Go operator. All new fields are optional.

@@ -76,7 +76,8 @@ pub enum Reason {
     /// A node failed, and `spec.stopOnFailure` or `spec.maxFailures` kept the others from starting.
     Stopped,
     /// After the reboots, a workload or a health check has not recovered within
-    /// `spec.workloadTimeoutSeconds`. No node has failed for that.
+    /// `spec.workloadTimeoutSeconds`. No node has failed for that. The operation waits for twelve
+    /// hours, and then fails with the same reason.
     ClusterDegraded,
     /// An edit of the NodeOpUpgrade replaces the operation by a new one.
     Replaced,

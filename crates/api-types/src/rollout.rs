@@ -7,7 +7,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_with::skip_serializing_none;
 
-use crate::baseline::Baseline;
+use crate::baseline::{Baseline, Damage};
 use crate::concurrency::NodeCount;
 
 /// Longer than any duration that the schema accepts. It prevents overflows in time arithmetic.
@@ -227,6 +227,10 @@ pub struct RolloutStatus {
 
     /// Unstable. What was Ready in the cluster before the reboots. Only set in a NodeOp.
     pub baseline: Option<Baseline>,
+
+    /// Unstable. What the operation waits for with the reason ClusterDegraded. Only set in a
+    /// NodeOp.
+    pub damage: Option<Damage>,
 
     /// True if the cluster has too many Pod templates to compare them all.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

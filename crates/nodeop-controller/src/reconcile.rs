@@ -36,6 +36,7 @@ use crate::node::recheck;
 use crate::observe::admission::explain_error;
 use crate::observe::other_operations::OtherOperations;
 use crate::observe::reconcile_context::{EarlierNode, ReconcileContext};
+use crate::rollout::degradation::damage;
 use crate::rollout::selection::{self, Outlook, Selection};
 use crate::rollout::view::View;
 use crate::rollout::{
@@ -102,7 +103,7 @@ async fn advance(context: &Context, node_op: &NodeOp) -> Result<AfterPass> {
 
     let (reconcile, entries) = observe(context, node_op, &selector, &before, &mut rollout).await?;
     let mut acted = nodes::act(&reconcile, entries).await?;
-    let mut decision = decide(&reconcile, &selector, &acted.entries, rollout).await?;
+    let mut decision = decide(&reconcile, &selector, &mut acted.entries, rollout).await?;
     if lacks_finalizer && !decision.selection.start.is_empty() {
         return store::add_finalizer(context, node_op).await;
     }
@@ -188,12 +189,13 @@ struct Decision {
 async fn decide(
     reconcile: &ReconcileContext<'_>,
     selector: &Selector,
-    entries: &Entries,
+    entries: &mut Entries,
     mut rollout: RolloutStatus,
 ) -> Result<Decision> {
+    let damage = Box::pin(damage::follow(reconcile, entries, &mut rollout)).await?;
     let view = view(reconcile, selector, entries);
     let mut selection = selection::select(&view);
-    gates::check_gates(reconcile, &view, &mut selection, &mut rollout).await?;
+    gates::check_gates(reconcile, &view, damage, &mut selection, &mut rollout).await?;
     audit::log_selection(&view, &selection);
     rollout.new_nodes_excluded = new_nodes::exclusion(&view, &selection);
     let preview = preview::refresh(reconcile, &view).await?;

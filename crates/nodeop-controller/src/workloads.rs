@@ -22,7 +22,8 @@
 //! `Wait::next` then says to keep waiting, that is the result. Any other result is discarded, and
 //! all workloads are counted.
 //!
-//! An upgraded node also has to come back with the same `taints_and_devices`.
+//! An upgraded node also has to come back with the same `taints_and_devices`. But no node fails for
+//! a Pod that waits for its registry (`excuses`), or for room that the node has kept (`resources`).
 //!
 //! After the release of the node, `shortfall` follows the workloads that are not back.
 //! After an automatic rollback, `evidence` records what they say about the image.
@@ -35,6 +36,7 @@
 
 pub(crate) mod census;
 mod evidence;
+mod excuses;
 pub(crate) mod fail_nodes;
 pub(crate) mod healed_nodes;
 pub(crate) mod inventory;
@@ -43,6 +45,7 @@ mod owners;
 pub(crate) mod pdb_lock;
 pub(crate) mod read;
 pub(crate) mod replacements;
+pub(crate) mod resources;
 pub(crate) mod shortfall;
 pub(crate) mod soak;
 pub(crate) mod survey;

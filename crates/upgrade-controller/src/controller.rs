@@ -83,11 +83,11 @@ async fn watch_and_reconcile(runtime: Runtime, args: Args) -> anyhow::Result<()>
                 drop(to_configs.try_send(config));
             }
         });
-    // Whether an upgrade may include new nodes depends on all other upgrades, so an edit of any
-    // upgrade triggers a reconcile of each upgrade that includes new nodes.
+    // Whether an upgrade may include new nodes, or wait for the cluster to recover, depends on all
+    // other upgrades. So an edit of any upgrade triggers a reconcile of each such upgrade.
     let edits = edits(args.namespaces.watch(&client, &watcher::Config::default()));
     let summaries = context.summaries.clone();
-    let followers = edits.flat_map(move |()| stream::iter(summaries.including_new_nodes()));
+    let followers = edits.flat_map(move |()| stream::iter(summaries.watching_others()));
     let covered = stream::unfold(context.summaries.clone(), |summaries| async move {
         Some((stream::iter(summaries.newly_covered().await), summaries))
     });

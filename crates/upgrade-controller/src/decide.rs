@@ -33,7 +33,9 @@ use plan::{
 use precedence::OtherUpgrade;
 pub(crate) use precedence::Precedence;
 use request::{accept, follows_new_nodes, updated_spec};
-pub(crate) use request::{is_finished, needs_new_node_op, yields_to_later_upgrades};
+pub(crate) use request::{
+    is_finished, needs_new_node_op, watches_other_upgrades, yields_to_later_upgrades,
+};
 pub(crate) use restore::record_end;
 
 use crate::objects::node_op::node_op;
@@ -465,6 +467,12 @@ fn synchronize(observed: &Observed<'_>, node_op: &NodeOp, now: Timestamp) -> Pla
         ),
         None => wait_for_first_status(upgrade, node_op, now),
     };
+    // The later upgrade waits for this one, and may have the fix.
+    if observed.precedence.superseding.is_some()
+        && let Some(action) = Action::stop_waiting(node_op)
+    {
+        return act(observed, status, action, now);
+    }
     let takes_edits = node_op.metadata.deletion_timestamp.is_none()
         && (!conditions::has_finished(&status.conditions) || follows_new_nodes(upgrade));
     let desired = desired_node_op(observed, now);

@@ -1,7 +1,7 @@
 //! The result of a decision, and what each owner of a NodeOp reads from that NodeOp. Pure.
 
-use api_types::conditions::{Reason, types};
-use api_types::names::{ANNOTATION_REPLACED, VALUE_TRUE};
+use api_types::conditions::{Reason, awaits_recovery, types};
+use api_types::names::{ANNOTATION_REPLACED, ANNOTATION_STOP_WAITING, VALUE_TRUE};
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodeOpStatus};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
@@ -42,7 +42,18 @@ impl Action {
 
     /// Tells the NodeOp to start no further node, because a new one will take its place.
     pub(crate) fn stop(node_op: &NodeOp) -> Self {
-        let annotations = json!({ANNOTATION_REPLACED: VALUE_TRUE});
+        Self::annotate(node_op, ANNOTATION_REPLACED)
+    }
+
+    /// Tells a NodeOp that waits for the cluster to recover to fail instead, unless it knows.
+    pub(crate) fn stop_waiting(node_op: &NodeOp) -> Option<Self> {
+        let is_waiting = awaits_recovery(&reported(node_op)?.conditions);
+        (is_waiting && !node_op.annotations().contains_key(ANNOTATION_STOP_WAITING))
+            .then(|| Self::annotate(node_op, ANNOTATION_STOP_WAITING))
+    }
+
+    fn annotate(node_op: &NodeOp, key: &str) -> Self {
+        let annotations = json!({key: VALUE_TRUE});
         let patch = json!({"metadata": {"uid": node_op.metadata.uid, "annotations": annotations}});
         Self::patch(node_op, patch)
     }

@@ -109,10 +109,11 @@ pub(crate) fn mirror(
         summary: summary.map(|summary| with_done_nodes(summary, &nodes, node_op)),
         image,
         current,
-        // The baseline is large, and only the nodeop-controller reads it.
+        // These fields are large, and only the nodeop-controller reads them.
         rollout: rollout.and_then(|rollout| {
             unless_empty(RolloutStatus {
                 baseline: None,
+                damage: None,
                 ..rollout
             })
         }),

@@ -13,7 +13,7 @@ use operator_runtime::metrics::ObjectSeries;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::decide::is_finished;
+use crate::decide::{is_finished, watches_other_upgrades};
 use crate::metrics::upgrades::{describe, describe_unreadable};
 use crate::status::Results;
 
@@ -27,7 +27,7 @@ pub(crate) type WatchedUpgrade = PartialObjectMeta<NodeOpUpgrade>;
 #[derive(Debug, Default)]
 struct Summary {
     is_finished: bool,
-    includes_new_nodes: bool,
+    watches_others: bool,
     series: ObjectSeries,
     results: Results,
 }
@@ -53,7 +53,7 @@ impl Summaries {
     pub(crate) fn record(&self, upgrade: &NodeOpUpgrade) {
         let summary = Summary {
             is_finished: is_finished(upgrade),
-            includes_new_nodes: upgrade.spec.rollout.include_new_nodes,
+            watches_others: watches_other_upgrades(upgrade),
             series: describe(upgrade),
             results: Results::from_upgrade(upgrade),
         };
@@ -94,9 +94,9 @@ impl Summaries {
             .is_some_and(|summary| summary.is_finished)
     }
 
-    /// Returns the upgrades that are known to include new nodes.
-    pub(crate) fn including_new_nodes(&self) -> Vec<ObjectRef<WatchedUpgrade>> {
-        self.matching(|summary, _| summary.includes_new_nodes)
+    /// Returns the upgrades that an edit of any other upgrade concerns.
+    pub(crate) fn watching_others(&self) -> Vec<ObjectRef<WatchedUpgrade>> {
+        self.matching(|summary, _| summary.watches_others)
     }
 
     /// Returns the later upgrade that covers `upgrade`, unless its status says so already.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use api_types::PodExt as _;
+use api_types::{PodExt as _, Purpose};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
@@ -34,6 +34,8 @@ pub struct WorkloadCounts {
     /// The recorded Pods of all counted workloads that are Ready, or no longer wanted. An
     /// autoscaler can therefore neither prolong a wait nor cancel its progress.
     pub ready: u32,
+    /// The Ready Pods of all counted workloads that are on upgraded nodes.
+    pub ready_on_upgraded_nodes: u32,
     /// The time since one of these Pods has last become Ready.
     pub newest_ready: Option<SignedDuration>,
     /// The runs of the workloads' Ready Pods on the node.
@@ -77,6 +79,7 @@ impl WorkloadCounts {
         let missing = expected_now.saturating_sub(counted.pods.ready);
         let ready = counted.expected.saturating_sub(missing);
         self.ready = self.ready.saturating_add(ready);
+        self.ready_on_upgraded_nodes += counted.pods.ready_on_upgraded_nodes;
         self.newest_ready = least(self.newest_ready, counted.pods.newest_ready);
     }
 }
@@ -100,6 +103,12 @@ pub enum Location {
     UnavailableNode,
 }
 
+impl Location {
+    pub(crate) fn is_upgraded(&self) -> bool {
+        matches!(self, Self::UpgradedNode(_))
+    }
+}
+
 /// Some Pods, usually those of one workload, counted by state.
 #[derive(Debug, Default)]
 pub struct PodCounts {
@@ -107,6 +116,8 @@ pub struct PodCounts {
     pub ready: u32,
     /// How many of the Ready Pods are on this node.
     pub(crate) ready_here: u32,
+    /// How many of them are on upgraded nodes.
+    pub(crate) ready_on_upgraded_nodes: u32,
     /// The unready Pods that have a node, excluding the Pods that were unready before the drain.
     pub starting: u32,
     /// The unready Pods that were unready before the drain too, or have a broken template.
@@ -139,6 +150,9 @@ pub struct PodCounts {
     pub(crate) first_already_unready: Option<UnreadyPod>,
     /// One unready Pod for each location that has any.
     pub unready: BTreeMap<Location, UnreadyPod>,
+    /// The same for the locations whose unready Pods only wait for their registry. See
+    /// [`MissingReplicas::excuse_pulls`].
+    pub excused: BTreeMap<Location, UnreadyPod>,
 }
 
 /// Ranks the Ready Pods of a workload, and the highest one is its survivor: a Pod whose node is not
@@ -198,7 +212,7 @@ impl PodCounts {
         } else {
             self.starting += 1;
         }
-        let is_upgraded = matches!(location, Location::UpgradedNode(_));
+        let is_upgraded = location.is_upgraded();
         if is_upgraded || location == Location::ThisNode {
             self.has_stopped_on_rebooted_node |= cause != Cause::Running;
             self.first_unready_created =
@@ -210,9 +224,14 @@ impl PodCounts {
             } else {
                 UnreadyPod::from_pod
             };
-            self.unready
-                .entry(location)
-                .or_insert_with(|| describe(pod));
+            // An excuse for the example has to hold for all Pods at its location.
+            if self
+                .unready
+                .get(&location)
+                .is_none_or(UnreadyPod::may_be_excused)
+            {
+                self.unready.insert(location, describe(pod));
+            }
         }
     }
 
@@ -220,6 +239,7 @@ impl PodCounts {
         let is_here = *location == Location::ThisNode;
         self.ready += 1;
         self.ready_here += u32::from(is_here);
+        self.ready_on_upgraded_nodes += u32::from(location.is_upgraded());
         self.newest_ready = least(self.newest_ready, pod.readiness_age());
         self.last_ready_created = self.last_ready_created.take().max(pod.creation_timestamp());
         let ready = ReadyPod {
@@ -251,9 +271,11 @@ impl PodCounts {
         self.first_unready().map(UnreadyPod::to_string)
     }
 
-    fn first_unready(&self) -> Option<&UnreadyPod> {
+    /// Returns the Pod that messages name.
+    pub fn first_unready(&self) -> Option<&UnreadyPod> {
         self.unready
             .values()
+            .chain(self.excused.values())
             .chain(&self.first_already_unready)
             .next()
     }
@@ -327,6 +349,23 @@ impl MissingReplicas {
             // If the recorded number is Ready, a Pod of a scale-up may hide one that is not.
             _ => desired.expected(self.expected.max(self.pods.ready + 1)),
         }
+    }
+
+    /// Takes the Pods out of `unready` whose registry has refused their pull, so that no node fails
+    /// for them. `node` is the node whose workloads were counted.
+    ///
+    /// The only Pod of a workload stays if the drain of `node` has moved it to an upgraded node,
+    /// because a rollback of that node returns the Pod to the one that has its image.
+    pub fn excuse_pulls(&mut self, purpose: Purpose, node: &str) {
+        let is_excused = |location: &Location, pod: &mut UnreadyPod| {
+            let has_moved = matches!(location, Location::UpgradedNode(host) if host != node);
+            pod.lacks_image()
+                && pod
+                    .pull_error
+                    .is_some_and(|error| error.is_excused(purpose))
+                && !(has_moved && self.expected == 1)
+        };
+        self.pods.excused = self.pods.unready.extract_if(.., is_excused).collect();
     }
 
     pub(crate) fn is_unready_on_upgraded_node(&self) -> bool {

@@ -7,7 +7,7 @@
 //! A [`Workload`](workload::Workload) is the controller of some Pods, such as
 //! `Deployment shop/web`. Its [`owner`] asks for a number of replicas. Each of its Pods has a
 //! [`Health`](health::Health), and a Pod that works has a [`Proof`](health::Proof) that it will
-//! keep working. If a Pod does not work, [`unready`] says why.
+//! keep working. If a Pod does not work, [`unready`] and [`pull`] say why.
 //!
 //! Before a node is disrupted, its [`record`] notes how many Pods of each of its workloads work.
 //! As many have to work afterwards, unless the owner wants fewer by then. That is guarantee G9.
@@ -41,6 +41,7 @@ pub mod health;
 pub mod ids;
 pub mod owner;
 pub mod placement;
+pub mod pull;
 pub mod record;
 pub mod replicas;
 pub mod spread;

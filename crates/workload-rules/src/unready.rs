@@ -7,6 +7,8 @@ use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod}
 use kube::ResourceExt as _;
 use operator_runtime::text::one_line;
 
+use crate::pull::PullError;
+
 /// Reasons of containers whose image cannot be pulled. Source: `pkg/kubelet/images/types.go` in
 /// Kubernetes.
 pub const IMAGE_REASONS: [&str; 7] = [
@@ -118,9 +120,12 @@ impl Cause {
 #[derive(Clone, Debug)]
 pub struct UnreadyPod {
     namespace: String,
-    name: String,
+    /// The name of the Pod.
+    pub name: String,
     node: Option<String>,
     cause: Cause,
+    /// Why the Pod [lacks its image](Self::lacks_image), if that is known.
+    pub pull_error: Option<PullError>,
     /// The container that has the cause, if the Pod has several.
     container: Option<String>,
 }
@@ -134,7 +139,16 @@ impl UnreadyPod {
         } else {
             None
         };
+        let first = pod.statuses().find(|container| {
+            Cause::from_container(container).is_some_and(|cause| cause.lacks_image())
+        });
+        let pull_error = first.and_then(|container| {
+            let waiting = container.state.as_ref()?.waiting.as_ref()?;
+            let message = waiting.message.as_deref().unwrap_or_default();
+            PullError::from_kubelet(waiting.reason.as_deref()?, message)
+        });
         Self {
+            pull_error,
             container: container.map(|container| one_line(&container.name, MAX_NAME_BYTES)),
             namespace: pod.namespace().unwrap_or_default(),
             name: pod.name_any(),
@@ -154,6 +168,11 @@ impl UnreadyPod {
     /// Returns `true` if the image of a container cannot be pulled.
     pub fn lacks_image(&self) -> bool {
         self.cause.lacks_image()
+    }
+
+    /// Returns `true` if the Pod lacks its image, and the node may not be to blame for that.
+    pub(crate) fn may_be_excused(&self) -> bool {
+        self.lacks_image() && self.pull_error != Some(PullError::Other)
     }
 
     /// Returns the next step that fits the cause.

@@ -21,6 +21,9 @@ const IMPURE: [(&str, &str); 9] = [
     ("message.strip_prefix(", TO_REASON),
 ];
 
+/// The kubelet says only in a message why a pull has failed.
+const READS_MESSAGES: &str = "crates/workload-rules/src/pull.rs";
+
 /// Reports such types and calls in the pure modules of all crates, except in tests. Each file has a
 /// path and a text.
 pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
@@ -39,7 +42,10 @@ pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
             .enumerate()
             .take_while(|(_, line)| *line != "mod tests {");
         for (index, line) in code {
-            for (word, remedy) in IMPURE.into_iter().filter(|(word, _)| line.contains(word)) {
+            let found = IMPURE.into_iter().filter(|(word, remedy)| {
+                line.contains(word) && !(*remedy == TO_REASON && path == READS_MESSAGES)
+            });
+            for (word, remedy) in found {
                 let number = index + 1;
                 findings.push(format!(
                     "{path}:{number}: uses {word} in a pure module; {remedy}"

@@ -12,7 +12,7 @@ use strum::{IntoStaticStr, VariantNames};
 use super::fallback::{FallbackPhase, NodeFallback};
 use super::image::ResolvedImage;
 use crate::agent::{NodeRole, UpgradeCode, code_of};
-use crate::baseline::TaintsAndDevices;
+use crate::baseline::{NodeResources, TaintsAndDevices};
 use crate::node_reason::NodeReason;
 use crate::rollout::{Preview, Rollout, RolloutStatus};
 
@@ -266,6 +266,10 @@ pub struct InternalStatus {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub skips_command: bool,
 
+    /// True if the preflight follows the drain, because the node had no room for its Pod.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_preflight_pending: bool,
+
     /// The part of the message of a wait that says what holds the node up. Only set if the
     /// message says more than that.
     pub wait: Option<String>,
@@ -308,6 +312,14 @@ pub struct InternalStatus {
 
     /// What the node had just before the reboot of an upgrade.
     pub before_reboot: Option<TaintsAndDevices>,
+
+    /// Which Pods the node had room for just before its reboot.
+    pub resources: Option<NodeResources>,
+
+    /// The workloads that lack Pods without evidence against the node, each with the number of
+    /// Ready Pods that it needs. They move to status.rollout.damage when the node is released.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub excused_workloads: BTreeMap<String, u32>,
 
     /// The period for which the node has been continuously Ready, for minReadySeconds.
     pub soak: Option<Soak>,
@@ -520,6 +532,18 @@ pub struct ReplacementWait {
     pub waiting_for: Option<String>,
     /// Time at which all workloads are checked again.
     pub next_check_time: Option<Time>,
+    /// Set once the node has been uncordoned to see whether its drain has broken the replacements.
+    pub trial: Option<DrainTrial>,
+}
+
+/// The replacements that were not Ready at their timeout, while the drain withheld a Pod.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DrainTrial {
+    /// Their workloads. After the trial, only those that have recovered where they were.
+    pub workloads: Vec<String>,
+    /// The number of Pods that these workloads had on upgraded nodes.
+    pub pods: u32,
 }
 
 /// What a draining node awaits of its replacements. It begins with Evicting.
@@ -529,6 +553,8 @@ pub enum ReplacementPhase {
     Scheduling,
     /// The replacements on upgraded nodes have to become Ready.
     Starting,
+    /// They have timed out, and get a second timeout while the node is uncordoned.
+    Uncordoned,
     /// They are Ready, but further Pods have yet to move.
     Watching,
     /// They are Ready, and all Pods that can move have left. Nothing is checked again.

@@ -40,7 +40,9 @@ impl Subject {
         match self {
             Self::Running => !operation.is_finished() && !is_paused,
             Self::Paused => !operation.is_finished() && is_paused,
-            Self::Failed => operation.phase() == Some(UpgradePhase::Failed),
+            Self::Failed => {
+                operation.phase() == Some(UpgradePhase::Failed) || operation.awaits_recovery()
+            }
         }
     }
 }

@@ -59,6 +59,10 @@ pub(crate) struct RetryArguments {
 /// Fails if there is nothing to retry.
 fn check(operation: &Operation) -> anyhow::Result<()> {
     let counts = operation.counts();
+    // The controller of an upgrade or a NodeConfig ends the wait of its NodeOp.
+    if operation.awaits_recovery() && operation.kind != Kind::NodeOp {
+        return Ok(());
+    }
     ensure!(
         operation.is_finished(),
         "{operation} is not finished yet, so it cannot be retried"
@@ -126,8 +130,8 @@ fn describe(operation: &Operation, nodes: &[Node]) -> String {
 /// Returns the value of the annotation that lets the upgrade-controller retry an upgrade. Each new
 /// value triggers one retry, so a repeated request must send the same value.
 pub(crate) fn value(upgrade: &Operation) -> String {
-    // The time would come from the NodeOp of a NodeConfig, which may be gone.
-    if upgrade.kind == Kind::Config {
+    // The time would come from the NodeOp of a NodeConfig, which may be gone. A stall has none.
+    if upgrade.kind == Kind::Config || upgrade.awaits_recovery() {
         return upgrade
             .metadata
             .resource_version

@@ -114,7 +114,7 @@ impl Operation {
             Some(UpgradePhase::Completed | UpgradePhase::Failed) => {
                 self.kind != Kind::NodeOp && (is_edited || is_retried)
             }
-            _ => is_edited && self.reported_blocker().is_some(),
+            _ => (is_edited || is_retried) && self.reported_blocker().is_some(),
         }
     }
 
@@ -277,6 +277,11 @@ impl Operation {
         } else {
             self.reported_blocker()
         }
+    }
+
+    /// Returns `true` if the operation has stalled, and continues if the cluster recovers.
+    pub(crate) fn awaits_recovery(&self) -> bool {
+        api_types::conditions::awaits_recovery(&self.status.conditions)
     }
 
     fn reported_blocker(&self) -> Option<&str> {

@@ -49,8 +49,8 @@ pub(super) enum Stage {
     /// The upgrade has failed on changed nodes, and all of those were rolled back. Completed nodes
     /// may still be following them.
     RolledBack,
-    /// The upgrade has stopped, because the cluster has not recovered from its reboots. A retry
-    /// would accept that, and take the image to further nodes.
+    /// The upgrade has stalled or failed, because the cluster has not recovered from its reboots. A
+    /// retry would accept that, and take the image to further nodes.
     Degraded,
 }
 
@@ -81,6 +81,7 @@ impl Stage {
             _ if has_recovered_failed_nodes(upgrade) && !has_next_image(upgrade) => {
                 Some(Self::RolledBack)
             }
+            _ if upgrade.awaits_recovery() && !has_next_image(upgrade) => Some(Self::Degraded),
             _ if is_in_progress(upgrade) => Some(Self::InProgress),
             _ => Some(Self::Waiting),
         };
@@ -171,6 +172,7 @@ fn is_in_progress(upgrade: &Operation) -> bool {
     upgrade.status.has_started_node()
         && !upgrade.is_finished()
         && !has_recovered_failed_nodes(upgrade)
+        && !upgrade.awaits_recovery()
 }
 
 /// Returns `true` if only completed nodes are left to roll back. They may wait for a window or a
@@ -457,6 +459,10 @@ pub(super) fn decide(
                 Stage::Waiting if before.paused => set(image.to_owned()),
                 Stage::RolledBack => {
                     errors.push(explain_rollback(upgrade));
+                    Action::Keep
+                }
+                Stage::Degraded if upgrade.awaits_recovery() => {
+                    errors.push(format!("{image} has stalled. {}", upgrade.message()));
                     Action::Keep
                 }
                 Stage::Degraded => {

@@ -1093,6 +1093,18 @@ mod failures {
     }
 
     #[tokio::test]
+    async fn stalled_upgrade_gets_newer_image_but_no_retry() {
+        let status = "nodeStatuses: {a: {phase: Completed}}\nconditions: [{type: Progressing, \
+            status: 'False', reason: ClusterDegraded, message: m, \
+            lastTransitionTime: 2026-01-01T00:00:00Z}]";
+        let stalled = upgrade("Running", "os:1.0.0", status);
+        let outcome = World::new("1.0.0").outcome(&stalled).await;
+        check(&outcome, "keep", "error: os:1.0.0 has stalled");
+        let outcome = World::new("1.0.1").outcome(&stalled).await;
+        check(&outcome, "set", "os:1.0.1");
+    }
+
+    #[tokio::test]
     async fn third_failure_fails_runs_until_success() {
         let mut upgrade = upgrade("Failed", "os:1.0.0", UNCHANGED);
         let world = World::new("1.0.0").after(DAY);

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use api_types::conditions::types;
+use api_types::conditions::{awaits_recovery, types};
 use api_types::monitoring::{RolloutState, next_window, nodes_by_state, notable_nodes, since};
 use api_types::nodeop::{NodeOp, NodeOpStatus};
 use api_types::nodeopupgrade::upgrade_name;
@@ -34,6 +34,10 @@ const COMPLETION: ObjectGauge = ObjectGauge {
 const NEXT_WINDOW: ObjectGauge = ObjectGauge {
     name: "nodeop_next_window_timestamp_seconds",
     help: "When the next maintenance window of a NodeOp opens",
+};
+const WAIT_DEADLINE: ObjectGauge = ObjectGauge {
+    name: "nodeop_wait_deadline_timestamp_seconds",
+    help: "When a NodeOp that waits for the cluster to recover fails",
 };
 const NODE: ObjectGauge = ObjectGauge {
     name: "nodeop_node_since_timestamp_seconds",
@@ -65,6 +69,7 @@ impl Operations {
             &START,
             &COMPLETION,
             &NEXT_WINDOW,
+            &WAIT_DEADLINE,
             &NODE,
         ];
         metrics.describe_objects(gauges, move || {
@@ -127,12 +132,18 @@ fn describe(node_op: &NodeOp, status: &NodeOpStatus) -> ObjectSeries {
                 .with("state", RolloutState::from_node_status(entry))
                 .series(&NODE, since(entry))
         });
+    let rollout = status
+        .rollout
+        .as_ref()
+        .filter(|_| awaits_recovery(&status.conditions));
+    let deadline = rollout.and_then(|rollout| rollout.damage.as_ref()?.deadline.as_ref());
     [info.series(&INFO, 1)]
         .into_iter()
         .chain(counts)
         .chain(object.timestamp(&START, status.start_time.as_ref()))
         .chain(object.timestamp(&COMPLETION, status.completion_time.as_ref()))
         .chain(object.timestamp(&NEXT_WINDOW, next_window(status.rollout.as_ref()).as_ref()))
+        .chain(object.timestamp(&WAIT_DEADLINE, deadline))
         .chain(nodes)
         .collect()
 }

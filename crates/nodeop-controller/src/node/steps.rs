@@ -252,7 +252,7 @@ async fn run_step(
         }
         Some(NodeStep::Unknown) => Own(StepOutcome::InProgress),
         Some(NodeStep::Waiting) => Own(preflight::waiting(reconcile, node, entry)),
-        Some(NodeStep::Draining) => disruption::draining(reconcile, node, entry).await?,
+        Some(NodeStep::Draining) => disruption::draining(reconcile, node, entry, resolved).await?,
         Some(NodeStep::Starting) => Own(command::starting(reconcile, node, entry).await?),
         Some(NodeStep::Running) => Own(command::running(reconcile, node, entry).await?),
         Some(NodeStep::AwaitingReboot) => {
@@ -300,14 +300,14 @@ fn wait_if_rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutco
     Ok(StepOutcome::wait(WaitReason::RequestRejected, why))
 }
 
-/// A node that has not started may be down during a pause or outside the maintenance windows, and
-/// must not time out because of that.
+/// A node that has not started may be down during a pause or a stall, or outside the maintenance
+/// windows, and must not time out because of that.
 fn is_down_while_none_may_start(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &NodeStatus,
 ) -> bool {
-    !entry.is_in_progress() && !reconcile.closed_gates.is_empty() && !node.is_ready()
+    !entry.is_in_progress() && reconcile.holds_back(observed::name(node)) && !node.is_ready()
 }
 
 /// Returns the Node with which the status entry started. If the cache does not have it, the API

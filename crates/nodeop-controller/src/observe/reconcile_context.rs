@@ -88,6 +88,17 @@ impl ReconcileContext<'_> {
             .any(|gate| matches!(gate.reason, Reason::WindowClosed | Reason::InvalidSpec))
     }
 
+    /// Returns `true` if this node may not start now, for a cause that can last for hours.
+    pub(crate) fn holds_back(&self, node: &str) -> bool {
+        let rollout = self
+            .node_op
+            .status
+            .as_ref()
+            .and_then(|status| status.rollout.as_ref());
+        let awaits_damage = rollout.and_then(|rollout| rollout.damage.as_ref()?.wait.as_ref());
+        !self.closed_gates.is_empty() || (awaits_damage.is_some() && !self.repairs.contains(node))
+    }
+
     /// Returns the status entry that a node had at the start of the pass.
     pub(crate) fn recorded_entry(&self, node: &str) -> Option<&NodeStatus> {
         self.node_op.status.as_ref()?.node_statuses.get(node)
@@ -144,7 +155,8 @@ impl ReconcileContext<'_> {
 
     /// Returns the timeouts of a node in this step.
     pub(crate) fn timeouts(&self, node: &str, step: Option<NodeStep>) -> Timeouts<'_> {
-        let is_due = step.is_some_and(NodeStep::has_slot) || self.due_nodes.contains(node);
+        let is_due = step.is_some_and(NodeStep::has_slot)
+            || (self.due_nodes.contains(node) && !self.holds_back(node));
         Timeouts {
             spec: &self.node_op.spec,
             purpose: self.node_op.purpose(),

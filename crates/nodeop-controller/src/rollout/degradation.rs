@@ -9,9 +9,9 @@
 //! - before a closed window or a pause, after which it counts anew, and
 //! - after the last node, followed by the health checks.
 //!
-//! If templates are short, no further node starts until they have recovered. Otherwise the
-//! operation stops after the workload timeout. No node fails, because nothing points to one, and so
-//! no node is rolled back.
+//! If templates are short, no further node starts until they have recovered. After the workload
+//! timeout, the operation stalls, and [`damage`] takes over the wait. No node fails, because
+//! nothing points to one, and so no node is rolled back.
 //!
 //! # What must stay true
 //!
@@ -21,15 +21,22 @@
 //!   down with that node, whose own waits are bounded.
 //! - The damage of a failed image never keeps its fix from a node.
 
+pub(crate) mod damage;
 mod places;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
 use api_types::Purpose;
-use api_types::baseline::{Baseline, BaselineWait, SucceededNodes};
+use api_types::agent::NodeRole;
+use api_types::baseline::{Baseline, BaselineWait, Damage, SucceededNodes};
 use api_types::conditions::Reason;
+use api_types::nodeconfig::config_name;
 use api_types::nodeop::{NodeOp, NodeReason, NodeStatus};
 use api_types::nodeopupgrade::{NodeOpUpgrade, UpgradeResult};
 use api_types::rollout::RolloutStatus;
 use health_checks::Health;
+use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_runtime::api::Result;
 
@@ -39,6 +46,7 @@ use crate::observe::reconcile_context::ReconcileContext;
 use crate::rollout::selection::{self, Selection, Stop};
 use crate::rollout::view::View;
 use crate::state::blocker::Blocker;
+use crate::state::entry::role;
 use crate::state::text::{first_few, sentences};
 use crate::state::timeouts::CHECKPOINT_SECONDS;
 use crate::workloads::census::{self, Census, Difference, MAX_NAMED, MAX_TEMPLATES, ShortTemplate};
@@ -76,20 +84,23 @@ impl Moment {
 }
 
 /// What the cluster means for the operation.
-enum Verdict {
+pub(crate) enum Verdict {
     Continue,
     Wait(Blocker),
-    /// Contains the cause, and the workloads that are down.
-    Stop(String, Vec<String>),
+    /// The operation has stalled in vain. Contains the cause.
+    Fail(String),
+}
+
+/// Returns `true` if such an operation cares about the damage in the cluster.
+fn applies_to(node_op: &NodeOp) -> bool {
+    node_op.spec.reboot_on_success
+        && node_op.spec.rollout.workload_timeout() > 0
+        && !node_op.purpose().is_rollback()
 }
 
 fn applies(node_op: &NodeOp, selection: &Selection) -> bool {
     // A node that joins after the end is new to the cluster, and is not worth two lists.
-    node_op.spec.reboot_on_success
-        && node_op.spec.rollout.workload_timeout() > 0
-        && !node_op.purpose().is_rollback()
-        && !selection.scope.resumed
-        && selection.stop.is_none()
+    applies_to(node_op) && !selection.scope.resumed && selection.stop.is_none()
 }
 
 /// Takes the baseline if there is none, and a node is about to start or to continue.
@@ -116,7 +127,7 @@ pub(crate) async fn count(
         unavailable_nodes: places::unavailable_nodes(reconcile, view),
         follows_failure: !reconcile.repairs.is_empty()
             || upgrade.as_ref().is_some_and(follows_failed_image),
-        compared: succeeded_nodes(view),
+        compared: succeeded_nodes(view.entries, view.nodes),
         wait: None,
         last_ready_time: time.clone(),
         time,
@@ -135,9 +146,11 @@ fn follows_failed_image(upgrade: &NodeOpUpgrade) -> bool {
 }
 
 /// Compares the cluster with the baseline if that is due, and holds back or stops the operation.
+/// `earlier` is the verdict about the damage that has stalled the operation before.
 pub(crate) async fn check(
     reconcile: &ReconcileContext<'_>,
     view: &View<'_>,
+    earlier: Verdict,
     selection: &mut Selection,
     rollout: &mut RolloutStatus,
 ) -> Result<()> {
@@ -148,21 +161,38 @@ pub(crate) async fn check(
             .entries
             .values()
             .any(NodeStatus::has_failed_after_command);
-    if !applies(reconcile.node_op, selection) || has_failed {
-        rollout.baseline = None;
-    }
-    let verdict = match &mut rollout.baseline {
-        Some(baseline) => judge(reconcile, view, moment, baseline).await?,
-        None => Verdict::Continue,
+    let is_replaced = selection.stop == Some(Stop::Replaced);
+    let verdict = match (earlier, &mut rollout.baseline) {
+        // The next NodeOp takes a new baseline, so this one has to report the damage.
+        (failure @ Verdict::Fail(_), _) if is_replaced => failure,
+        _ if !applies(reconcile.node_op, selection) || has_failed => {
+            (rollout.baseline, rollout.damage) = (None, None);
+            Verdict::Continue
+        }
+        (Verdict::Continue, Some(baseline)) => {
+            judge(reconcile, view, moment, baseline, &mut rollout.damage).await?
+        }
+        (earlier, _) => earlier,
     };
     match verdict {
         Verdict::Wait(blocker) => {
-            selection.defer_all(blocker);
+            if rollout
+                .damage
+                .as_ref()
+                .is_some_and(|damage| damage.wait.is_some())
+            {
+                *selection = selection::select_repairs(view, &BTreeSet::new());
+                selection.blocker = Some(blocker);
+            } else {
+                selection.defer_all(blocker);
+            }
             selection.awaits_cluster = true;
         }
-        Verdict::Stop(cause, mut down) => {
+        Verdict::Fail(cause) => {
             selection.defer_all(Blocker::new(Reason::ClusterDegraded, cause.clone()));
             selection.stop = Some(Stop::Degraded(cause.clone()));
+            let damage = rollout.damage.take().unwrap_or_default();
+            let mut down: Vec<String> = damage.workloads.into_keys().collect();
             down.append(&mut rollout.workloads_down);
             down.truncate(MAX_NAMED);
             down.sort();
@@ -175,6 +205,7 @@ pub(crate) async fn check(
         Verdict::Continue => {
             rollout.baseline = None;
             if moment == Moment::End {
+                rollout.damage = None;
                 rollout.workloads_down =
                     census::still_down(reconcile, &rollout.workloads_down).await?;
             }
@@ -188,8 +219,9 @@ async fn judge(
     view: &View<'_>,
     moment: Moment,
     baseline: &mut Baseline,
+    damage: &mut Option<Damage>,
 ) -> Result<Verdict> {
-    let (before, now) = (baseline.compared, succeeded_nodes(view));
+    let (before, now) = (baseline.compared, succeeded_nodes(view.entries, view.nodes));
     let has_rebooted = now != SucceededNodes::default();
     let is_due = now.control_plane > before.control_plane
         || match moment {
@@ -210,17 +242,17 @@ async fn judge(
                 message,
             )));
         }
-        let mut verdict = await_workloads(reconcile, view, moment, baseline).await?;
+        let mut verdict = await_workloads(reconcile, view, moment, baseline, damage).await?;
         // Nodes that have finished during the wait still need their comparison.
         if matches!(verdict, Verdict::Continue) && baseline.compared != now {
-            verdict = await_workloads(reconcile, view, moment, baseline).await?;
+            verdict = await_workloads(reconcile, view, moment, baseline, damage).await?;
         }
         if !matches!(verdict, Verdict::Continue) {
             return Ok(verdict);
         }
     }
     if moment == Moment::End && has_rebooted {
-        return Ok(await_health(reconcile, baseline).await);
+        return await_health(reconcile, view, baseline, damage).await;
     }
     // A wait for workloads that a repair has interrupted continues after that repair.
     baseline.wait.take_if(|wait| wait.templates.is_empty());
@@ -233,6 +265,7 @@ async fn await_workloads(
     view: &View<'_>,
     moment: Moment,
     baseline: &mut Baseline,
+    damage: &mut Option<Damage>,
 ) -> Result<Verdict> {
     let mut census = Census::from_status(&baseline.templates);
     let places = Places::new(reconcile, view, baseline, moment == Moment::End);
@@ -243,7 +276,7 @@ async fn await_workloads(
             wait
         }
         _ => {
-            baseline.compared = succeeded_nodes(view);
+            baseline.compared = succeeded_nodes(view.entries, view.nodes);
             new_wait(reconcile)
         }
     };
@@ -275,20 +308,17 @@ async fn await_workloads(
     let names = first_few(&difference.short, ", ", ShortTemplate::describe);
     let last_ready = baseline.last_ready_time.0.strftime("%FT%TZ");
     let cause = format!("{names}. Last worked at {last_ready}.");
+    wait.namespace.clone_from(&first.workload().namespace);
+    // The wait outlasts a stall, which counts only the first few of these templates.
+    baseline.wait = Some(wait);
     if has_expired {
         let timeout = reconcile.node_op.spec.rollout.workload_timeout();
         let cause = format!(
             "Not Ready within {timeout} s: {cause} {}",
             first.next_step()
         );
-        let down = difference
-            .short
-            .iter()
-            .map(|short| short.workload().to_string());
-        return Ok(Verdict::Stop(cause, down.collect()));
+        return damage::stall(reconcile, view.entries, damage, cause, &difference.short).await;
     }
-    wait.namespace.clone_from(&first.workload().namespace);
-    baseline.wait = Some(wait);
     let message = format!("Waiting for {cause}");
     Ok(Verdict::Wait(Blocker::new(
         Reason::AwaitingWorkloads,
@@ -297,25 +327,29 @@ async fn await_workloads(
 }
 
 /// Gives the health checks the workload timeout, because no further node waits for them.
-async fn await_health(reconcile: &ReconcileContext<'_>, baseline: &mut Baseline) -> Verdict {
+async fn await_health(
+    reconcile: &ReconcileContext<'_>,
+    view: &View<'_>,
+    baseline: &mut Baseline,
+    damage: &mut Option<Damage>,
+) -> Result<Verdict> {
     let context = reconcile.context;
     let rollout = &reconcile.node_op.spec.rollout;
     let wait = baseline.wait.get_or_insert_with(|| new_wait(reconcile));
     let has_expired = advance_timer(reconcile, wait);
-    match context
+    let health = context
         .health
-        .result(&context.requests, &rollout.health_checks)
-        .await
-    {
+        .result(&context.requests, &rollout.health_checks);
+    Ok(match health.await {
         Health::Passed => Verdict::Continue,
         Health::Pending => Verdict::Wait(Blocker::new(Reason::Pending, health_checks::PENDING)),
         Health::Failed(problem) if has_expired => {
             let timeout = rollout.workload_timeout();
             let cause = format!("A health check has not passed within {timeout} s. {problem}");
-            Verdict::Stop(cause, Vec::new())
+            damage::stall(reconcile, view.entries, damage, cause, &[]).await?
         }
         Health::Failed(problem) => Verdict::Wait(Blocker::new(Reason::HealthCheck, problem)),
-    }
+    })
 }
 
 fn new_wait(reconcile: &ReconcileContext<'_>) -> BaselineWait {
@@ -347,30 +381,49 @@ fn is_idle(view: &View<'_>) -> bool {
     in_progress(view).next().is_none()
 }
 
-fn succeeded_nodes(view: &View<'_>) -> SucceededNodes {
-    let mut nodes = SucceededNodes::default();
-    for (name, entry) in view.entries {
-        if !entry.has_succeeded() {
-            continue;
-        }
-        if view.is_control_plane(name, entry) {
-            nodes.control_plane += 1;
+fn succeeded_nodes(
+    entries: &BTreeMap<String, NodeStatus>,
+    nodes: &BTreeMap<String, Arc<Node>>,
+) -> SucceededNodes {
+    let mut succeeded = SucceededNodes::default();
+    for (name, entry) in entries.iter().filter(|(_, entry)| entry.has_succeeded()) {
+        if role(entry, nodes.get(name).map(AsRef::as_ref)) == NodeRole::ControlPlane {
+            succeeded.control_plane += 1;
         } else {
-            nodes.workers += 1;
+            succeeded.workers += 1;
         }
     }
-    nodes
+    succeeded
 }
 
 /// Returns what an administrator can do about an operation that this gate has stopped.
-pub(crate) fn next_steps<'a>(
+pub(crate) fn next_steps(
     node_op: &NodeOp,
-    entries: impl IntoIterator<Item = (&'a String, &'a NodeStatus)>,
+    entries: &BTreeMap<String, NodeStatus>,
     has_nodes_left: bool,
 ) -> String {
-    let is_upgrade = node_op.purpose() == Purpose::Install;
+    let retry = (node_op.purpose() == Purpose::Install || has_nodes_left)
+        .then(|| format!("To continue, run `{}`", retry_command(node_op)));
+    sentences([&*way_back(node_op, entries), &retry.unwrap_or_default()])
+}
+
+/// Returns what an administrator can do while the operation is stalled.
+fn ways_out(node_op: &NodeOp, entries: &BTreeMap<String, NodeStatus>) -> String {
+    let how = if node_op.purpose() == Purpose::Install || config_name(node_op).is_some() {
+        format!("run `{}`", retry_command(node_op))
+    } else {
+        "set spec.workloadTimeoutSeconds to 0, which turns off all waits for workloads".to_owned()
+    };
+    let way_on = format!("To continue without waiting, {how}");
+    sentences([&*way_back(node_op, entries), &way_on])
+}
+
+fn way_back(node_op: &NodeOp, entries: &BTreeMap<String, NodeStatus>) -> String {
+    if node_op.purpose() != Purpose::Install {
+        return String::new();
+    }
     let upgraded: Vec<&str> = entries
-        .into_iter()
+        .iter()
         .filter(|(_, entry)| entry.has_succeeded())
         .map(|(name, _)| name.as_str())
         .collect();
@@ -378,16 +431,7 @@ pub(crate) fn next_steps<'a>(
         1..=MAX_NODES_IN_COMMAND => upgraded.join(" "),
         _ => "NODE...".to_owned(),
     };
-    let mut steps = Vec::new();
-    if is_upgrade {
-        steps.push(format!(
-            "If the OS is the cause, fix spec.image or run `kubectl kairos rollback {nodes}`"
-        ));
-    }
-    if is_upgrade || has_nodes_left {
-        steps.push(format!("To continue, run `{}`", retry_command(node_op)));
-    }
-    sentences(steps.iter().map(String::as_str))
+    format!("If the OS is the cause, fix spec.image or run `kubectl kairos rollback {nodes}`")
 }
 
 /// Returns the sentences about what the operation does not vouch for, each after a space.

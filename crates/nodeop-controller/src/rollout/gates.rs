@@ -75,10 +75,14 @@ pub(crate) async fn closed_gates(
 pub(crate) async fn check_gates(
     reconcile: &ReconcileContext<'_>,
     view: &View<'_>,
+    damage: degradation::Verdict,
     selection: &mut Selection,
     rollout: &mut RolloutStatus,
 ) -> Result<()> {
-    Box::pin(degradation::check(reconcile, view, selection, rollout)).await?;
+    Box::pin(degradation::check(
+        reconcile, view, damage, selection, rollout,
+    ))
+    .await?;
     check_start(reconcile, view, selection, rollout).await
 }
 

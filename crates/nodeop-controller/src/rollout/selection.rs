@@ -470,12 +470,12 @@ fn awaited(view: &View<'_>, selected: &[(&String, &Node)]) -> Option<String> {
 /// Returns why no further node will ever start, if that is so.
 fn stop(view: &View<'_>, scope: OperationScope) -> Option<Stop> {
     let spec = &view.node_op.spec;
-    if annotation(view.node_op, ANNOTATION_REPLACED) == Some(VALUE_TRUE) {
-        return Some(Stop::Replaced);
-    }
     let status = view.node_op.status.as_ref();
     if let Some(cause) = status.and_then(|status| status.rollout.as_ref()?.degradation.clone()) {
         return Some(Stop::Degraded(cause));
+    }
+    if annotation(view.node_op, ANNOTATION_REPLACED) == Some(VALUE_TRUE) {
+        return Some(Stop::Replaced);
     }
     let pruned_failures = scope.pruned_failures.unwrap_or_default();
     let mut failed_workers = usize::try_from(pruned_failures).unwrap_or(usize::MAX);
@@ -578,8 +578,8 @@ pub(crate) fn select(view: &View<'_>) -> Selection {
     select_among(view, |_| true)
 }
 
-/// Selects the next of the nodes that need repair, while health checks hold back all others and
-/// the `recovered` nodes, whose workloads are back.
+/// Selects the next of the nodes that need repair, while health checks or damage hold back all
+/// others and the `recovered` nodes, whose workloads are back.
 pub(crate) fn select_repairs(view: &View<'_>, recovered: &BTreeSet<String>) -> Selection {
     select_among(view, |node| {
         needs_repair(&view.node_op.spec, node) && !recovered.contains(&node.name_any())

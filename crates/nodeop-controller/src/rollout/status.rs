@@ -231,7 +231,9 @@ fn waiting_for(blocker: Option<&Blocker>) -> &'static str {
         Some(Reason::BeforeFirstNode | Reason::BeforeFirstNodeFailed) => {
             "Waiting for the Job of spec.beforeFirstNode."
         }
-        Some(Reason::AwaitingWorkloads) => "Waiting for workloads to recover.",
+        Some(Reason::AwaitingWorkloads | Reason::ClusterDegraded) => {
+            "Waiting for workloads to recover."
+        }
         Some(Reason::ControlPlaneBusy) => "Waiting for another control-plane node.",
         _ => "Waiting for earlier nodes.",
     }
@@ -380,8 +382,9 @@ fn summary(
         reason,
         message,
     };
+    // The rate limit for which the operation waits may hold up its preflights too.
     if let Some(blocker) = &selection.blocker
-        && entries.values().all(is_idle_node)
+        && (entries.values().all(is_idle_node) || selection.awaits_cluster && counts.running == 0)
     {
         return waiting(blocker.reason, blocker.message.clone());
     }

@@ -189,6 +189,8 @@ fn finish(entry: &mut NodeStatus, phase: NodePhase) {
             replacements: None,
             workloads: None,
             before_reboot: None,
+            resources: None,
+            is_preflight_pending: false,
             soak: None,
             watchdog: None,
             unconfirmed: None,

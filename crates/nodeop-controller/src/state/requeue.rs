@@ -108,7 +108,13 @@ pub(crate) fn after_pass(
         .filter(|(name, entry)| !entry.is_finished() && !has_error(name))
         .map(|(_, entry)| node_delay(spec, entry, now))
         .chain(errors.map(|errors| errors.delay));
+    let rollout = after.rollout.as_ref();
+    let damage = rollout.and_then(|rollout| rollout.damage.as_ref()?.wait.as_ref());
     let blocker_delay = blocker.map(|blocker| match blocker.reason {
+        Reason::ClusterDegraded if damage.is_some_and(|wait| wait.whole_since.is_none()) => {
+            Duration::from_mins(1)
+        }
+        Reason::AwaitingWorkloads if damage.is_some() => IN_PROGRESS,
         Reason::HealthCheck => health_checks::INTERVAL,
         Reason::Pending => POLL,
         Reason::AwaitingWorkloads => (waited_for_cluster(after, now) / 2).clamp(SOON, IN_PROGRESS),
@@ -116,7 +122,6 @@ pub(crate) fn after_pass(
         Reason::WindowClosed | Reason::InvalidSpec => RESYNC,
         _ => IN_PROGRESS,
     });
-    let rollout = after.rollout.as_ref();
     let opening = rollout.and_then(|rollout| rollout.next_opening.as_ref()?.parse::<Zoned>().ok());
     let until_opening = opening.and_then(|opening| until(opening.timestamp(), now));
     let delay = node_delays

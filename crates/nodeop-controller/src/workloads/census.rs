@@ -19,7 +19,7 @@ use workload_rules::counts::{MissingReplicas, PodCounts};
 use workload_rules::health::{Health, Proof, SurveyedPod};
 use workload_rules::owner::Desired;
 use workload_rules::unready::UnreadyPod;
-use workload_rules::workload::Workload;
+use workload_rules::workload::{ReadyCounts, Workload};
 
 use super::read::is_ignored;
 use super::survey::{Scope, Surveyor};
@@ -279,6 +279,60 @@ impl Found {
         self.example
             .map(|example| ShortTemplate { missing, example })
     }
+}
+
+/// Returns how many Ready Pods the workloads of these templates need, with all their templates.
+pub(crate) async fn needed_pods(
+    reconcile: &ReconcileContext<'_>,
+    short: &[ShortTemplate],
+) -> Result<ReadyCounts> {
+    let workloads = short.iter().map(|short| short.workload().clone()).collect();
+    let found = count_whole(&mut Surveyor::for_pass(reconcile), &workloads).await?;
+    let mut needed: ReadyCounts = found
+        .into_iter()
+        .map(|(workload, found)| (workload, found.tally.ready))
+        .collect();
+    for ShortTemplate { missing, .. } in short {
+        *needed.entry(missing.workload.clone()).or_default() +=
+            missing.expected.saturating_sub(missing.pods.ready);
+    }
+    Ok(needed)
+}
+
+/// Returns a workload that has an unready Pod, and fewer Ready ones than it needs. No node explains
+/// a Pod here.
+pub(crate) async fn first_short(
+    reconcile: &ReconcileContext<'_>,
+    needed: &ReadyCounts,
+) -> Result<Option<ShortTemplate>> {
+    let mut surveyor = Surveyor::for_pass(reconcile);
+    let workloads = needed.keys().cloned().collect();
+    for (workload, found) in count_whole(&mut surveyor, &workloads).await? {
+        let ready = needed.get(&workload).copied().unwrap_or_default();
+        let desired = surveyor.desired(&workload).await?;
+        if let Some(short) = found.into_short(&desired, Tally { ready, unready: 0 }) {
+            return Ok(Some(short));
+        }
+    }
+    Ok(None)
+}
+
+/// Counts the Pods of these workloads, whatever their templates are.
+async fn count_whole(
+    surveyor: &mut Surveyor<'_>,
+    workloads: &BTreeSet<Workload>,
+) -> Result<BTreeMap<Workload, Found>> {
+    let mut found = BTreeMap::new();
+    let count = |workload: Workload, pod: &SurveyedPod<'_>| {
+        if !pod.is_terminating() {
+            let known = found
+                .entry(workload.clone())
+                .or_insert_with(|| Found::new(workload));
+            known.add(pod, Place::Rebooted);
+        }
+    };
+    surveyor.visit(Scope::Workloads(workloads), count).await?;
+    Ok(found)
 }
 
 /// Returns those of these workloads that still have a Pod that is unready or may crash again.

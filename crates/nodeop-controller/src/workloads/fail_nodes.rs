@@ -83,7 +83,7 @@ pub(super) fn failure(
 
 /// Returns the upgraded nodes that have unready Pods of the workloads in `missing_replicas`, which
 /// were counted from `record`.
-pub(super) fn suspects(
+pub(crate) fn suspects(
     node_op: &NodeOp,
     record: &RecordedWorkloads,
     missing_replicas: &[&MissingReplicas],

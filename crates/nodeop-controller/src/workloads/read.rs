@@ -14,6 +14,7 @@ use workload_rules::ids::Runs;
 use workload_rules::record::RecordedWorkloads;
 use workload_rules::workload::{ReadyCounts, Workload};
 
+use super::excuses;
 use super::survey::{Scope, Surveyor};
 use crate::annotations::repair::needs_repair;
 use crate::context::Context;
@@ -27,7 +28,7 @@ const MAX_PER_NODE: usize = 2000;
 
 /// Returns `true` if an administrator has exempted the workload's namespace from all waits. The
 /// namespace is that of the Pod, so no tenant can choose it.
-pub(super) fn is_ignored(context: &Context, workload: &Workload) -> bool {
+pub(crate) fn is_ignored(context: &Context, workload: &Workload) -> bool {
     context.ignored_namespaces.contains(&workload.namespace)
 }
 
@@ -67,7 +68,7 @@ pub(crate) async fn ready_in_cluster(
 /// Compares the Ready Pods of the workloads in `record` with the recorded counts. `runs` comes from
 /// the previous count. What a workload's owner wants counts only if `matters` returns `true` for
 /// its missing replicas.
-pub(super) async fn count_workloads(
+pub(crate) async fn count_workloads(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
     record: &RecordedWorkloads,
@@ -88,6 +89,9 @@ pub(super) async fn count_workloads(
         } else {
             counts.add_excused(&counted);
         }
+    }
+    for missing in &mut counts.missing_replicas {
+        excuses::pulls(reconcile, name(node), missing).await;
     }
     Ok(counts)
 }
@@ -195,8 +199,8 @@ fn locate(reconcile: &ReconcileContext<'_>, node: &str, pod: &Pod) -> Location {
     };
     match pod.node_name() {
         None => Location::NoNode,
-        Some(host) if host == node => Location::ThisNode,
         Some(host) if reconcile.is_upgraded(host) => Location::UpgradedNode(host.to_owned()),
+        Some(host) if host == node => Location::ThisNode,
         Some(host) if reconcile.is_losing_pods(host) => Location::DisruptedNode,
         Some(host) if !works(host) => Location::UnavailableNode,
         Some(host) if soaks_independently(reconcile, host, node) => Location::SoakingNode,

@@ -1,7 +1,7 @@
 //! Waits for the replacements of evicted Pods before the command runs. The rules are in
 //! `workload_rules::wait::before_command`.
 
-use api_types::nodeop::{NodeStatus, NodeStep};
+use api_types::nodeop::{NodeStatus, NodeStep, ReplacementPhase};
 use k8s_openapi::api::core::v1::Node;
 use operator_runtime::api::Result;
 use workload_rules::counts::{MissingReplicas, WorkloadCounts};
@@ -13,8 +13,10 @@ use workload_rules::wait::before_command::{
 use workload_rules::workload::Workload;
 
 use super::fail_nodes::{self, Suspect};
-use super::{log, read};
+use super::{excuses, log, read};
+use crate::annotations::claims::cordoned_by;
 use crate::annotations::repair::needs_repair;
+use crate::annotations::writer;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::observed::name;
 use crate::state::timeouts::Timer;
@@ -27,8 +29,9 @@ pub(crate) enum Outcome {
     Wait(String),
     /// These upgraded nodes fail. The draining node is unchanged, and gives up its slot.
     Fail(Vec<Suspect>),
-    /// The node gives up its slot until this other node is repaired.
-    YieldTo(String),
+    /// The node gives up its slot, until this other node is repaired or its excused workloads are
+    /// whole.
+    YieldTo(Option<String>),
 }
 
 /// Returns `true` if the node waits for replacements. A node that needs repair does not wait,
@@ -58,6 +61,12 @@ pub(crate) fn hold_second_wave(
             .is_some_and(releases_second_wave)
 }
 
+/// Returns `true` while the node's drain is suspended, to see whether it has broken replacements.
+pub(crate) fn is_in_trial(entry: &NodeStatus) -> bool {
+    let wait = entry.internal.replacements.as_ref();
+    wait.is_some_and(|wait| wait.phase == ReplacementPhase::Uncordoned)
+}
+
 /// Advances the state machine that waits for the replacements of evicted Pods. If this call can end
 /// the wait, `node` must be read from the API server, because the cached Node may not have its
 /// [`RecordedWorkloads`] annotation yet.
@@ -71,17 +80,23 @@ pub(crate) async fn advance(
         entry.internal.replacements = None;
         return Ok(Outcome::Proceed);
     }
+    if is_in_trial(entry) && cordoned_by(node).is_some() {
+        writer::update(reconcile.context, name(node), |record| {
+            record.uncordon(&reconcile.owner);
+        })
+        .await?;
+    }
     if let Some(message) = poll(reconcile, node, entry, drain).await? {
         return Ok(Outcome::Wait(message));
     }
-    let record = RecordedWorkloads::from_node(node).without_daemon_sets();
+    let record = RecordedWorkloads::from_node(node);
     let situation = situation(reconcile, &record, drain);
     let wait = load(reconcile, node, entry).resume(&situation);
     if !wait.needs_counts(reconcile.now) {
         store(reconcile, node, entry, wait);
         return Ok(Outcome::Proceed);
     }
-    let counts = count(reconcile, node, &record).await?;
+    let counts = count(reconcile, node, &wait.awaited(&record)).await?;
     let timer = wait.timer;
     let (wait, action) = wait.next(&counts, &situation);
     log::verdict("replacements", &counts, timer, (&action).into());
@@ -89,8 +104,12 @@ pub(crate) async fn advance(
     Ok(match action {
         ReplacementAction::Proceed => Outcome::Proceed,
         ReplacementAction::AwaitScheduling(workload) => Outcome::Wait(scheduling_message(workload)),
-        ReplacementAction::AwaitReady(missing) => Outcome::Wait(starting_message(missing)),
-        ReplacementAction::RepairFirst(other) => Outcome::YieldTo(other.to_owned()),
+        ReplacementAction::AwaitReady(missing) => Outcome::Wait(starting_message(missing, entry)),
+        ReplacementAction::RepairFirst(other) => Outcome::YieldTo(Some(other.to_owned())),
+        ReplacementAction::Excuse(excused) => {
+            excuses::note(entry, &excused);
+            Outcome::YieldTo(None)
+        }
         ReplacementAction::FailUpgradedNodes(missing_replicas) => Outcome::Fail(
             fail_nodes::suspects(reconcile.node_op, &record, &missing_replicas),
         ),
@@ -117,9 +136,10 @@ pub(crate) async fn poll(
     let message = match action {
         _ if next.state.phase != wait.state.phase => return Ok(None),
         ReplacementAction::AwaitScheduling(workload) => scheduling_message(workload),
-        ReplacementAction::AwaitReady(missing) => starting_message(missing),
+        ReplacementAction::AwaitReady(missing) => starting_message(missing, entry),
         ReplacementAction::Proceed
         | ReplacementAction::RepairFirst(_)
+        | ReplacementAction::Excuse(_)
         | ReplacementAction::FailUpgradedNodes(_) => return Ok(None),
     };
     log::verdict("replacements", &counts, wait.timer, action.into());
@@ -165,17 +185,30 @@ async fn count(
     node: &Node,
     record: &RecordedWorkloads,
 ) -> Result<WorkloadCounts> {
-    read::count_workloads(reconcile, node, record, &Runs::default(), Wait::matters).await
+    let runs = Runs::default();
+    let mut counts = read::count_workloads(reconcile, node, record, &runs, Wait::matters).await?;
+    // A rollback never waits for a registry.
+    if reconcile.node_op.purpose().is_rollback() {
+        for missing in &mut counts.missing_replicas {
+            missing.pods.excused.clear();
+        }
+    }
+    Ok(counts)
 }
 
 fn scheduling_message(workload: &Workload) -> String {
     format!("Waiting until the evicted Pods of {workload} are scheduled.")
 }
 
-fn starting_message(missing: &MissingReplicas) -> String {
+fn starting_message(missing: &MissingReplicas, entry: &NodeStatus) -> String {
     let pod = missing.pods.on_upgraded_nodes().next().map(|(_, pod)| pod);
+    let trial = if is_in_trial(entry) {
+        " This node is uncordoned meanwhile, in case the replacement needs one of its Pods."
+    } else {
+        ""
+    };
     format!(
-        "Waiting for a replacement on a rebooted node: {}.",
-        missing.describe_with(pod)
+        "Waiting for a replacement on a rebooted node: {}.{trial}",
+        missing.describe_with(pod.or(missing.pods.excused.values().next()))
     )
 }

@@ -19,7 +19,7 @@ use workload_rules::workload::Workload;
 use self::situation::Cluster;
 use super::evidence::{self, Judgment};
 use super::fail_nodes::{self, Afterward, StepVerdict};
-use super::{log, read, shortfall, taints_and_devices};
+use super::{excuses, log, read, resources, shortfall, taints_and_devices};
 use crate::annotations::claims::cordoned_by;
 use crate::annotations::writer;
 use crate::observe::reconcile_context::ReconcileContext;
@@ -151,8 +151,14 @@ async fn check_workloads(
     else {
         return Ok(None);
     };
-    let record = RecordedWorkloads::from_node(node);
-    let situation = cluster(reconcile).situation(node, entry, &record);
+    let mut record = RecordedWorkloads::from_node(node);
+    let excused = &entry.internal.excused_workloads;
+    record
+        .ready
+        .retain(|workload, _| !excused.contains_key(&workload.to_string()));
+    let mut situation = cluster(reconcile).situation(node, entry, &record);
+    situation.has_kept_resources = wait.timer.has_expired()
+        && resources::are_kept(reconcile.context, name(node), entry).await?;
     let runs = Runs::from_status(&wait.state.runs);
     let matters = |missing: &MissingReplicas| wait.matters(missing, &situation);
 
@@ -222,6 +228,12 @@ async fn act(
         }
         WorkloadAction::FailUpgradedNodes => {
             fail_others(not_back(entry, "The nodes with these Pods have failed."))
+        }
+        WorkloadAction::Excuse(excused) => {
+            if !excuses::note(entry, &excused) {
+                entry.internal.workloads = None;
+            }
+            StepVerdict::Own(not_back(entry, "The node is not known to be the cause."))
         }
         WorkloadAction::Warn => {
             let is_missing = |workload: &Workload| {

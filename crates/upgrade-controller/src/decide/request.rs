@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use api_types::agent::{UpgradeCode, code_of};
-use api_types::conditions::{Reason, types};
+use api_types::conditions::{Reason, awaits_recovery, types};
 use api_types::names::ANNOTATION_RETRY_NODES;
 use api_types::nodeop::{NodeOp, NodeOpSpec, NodePhase, NodeReason, NodeStatus, ResolvedImage};
 use api_types::nodeopupgrade::{
@@ -81,11 +81,18 @@ pub(super) fn is_new_retry_of_completed(upgrade: &NodeOpUpgrade) -> bool {
 /// Returns `true` if the next decision depends on whether a later upgrade has superseded this
 /// upgrade.
 pub(crate) fn yields_to_later_upgrades(upgrade: &NodeOpUpgrade) -> bool {
-    upgrade.spec.rollout.include_new_nodes
+    watches_other_upgrades(upgrade)
         || requests_late_rollback(upgrade)
         || is_new_retry_of_completed(upgrade)
         || upgrade.status.as_ref().is_some_and(is_terminal)
             && Change::classify(upgrade) == Change::Replace
+}
+
+/// Returns `true` if an edit of any other upgrade can change the decision about this one.
+pub(crate) fn watches_other_upgrades(upgrade: &NodeOpUpgrade) -> bool {
+    let status = upgrade.status.as_ref();
+    upgrade.spec.rollout.include_new_nodes
+        || status.is_some_and(|status| awaits_recovery(&status.conditions))
 }
 
 /// Returns `true` if `rollbackOnFailure` was set on an upgrade that had already failed, and the

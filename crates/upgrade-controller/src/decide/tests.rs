@@ -79,7 +79,10 @@ impl Fixture {
                     fake_apiserver::merge(&mut node_op, &patch);
                     *stored = serde_json::from_value(node_op).unwrap();
                     let spec = patch.get("spec").map(Value::to_string);
-                    requests.push(spec.unwrap_or_else(|| "replaced".to_owned()) + which);
+                    let ends_wait = patch["metadata"]["annotations"]
+                        .get(api_types::names::ANNOTATION_STOP_WAITING);
+                    let annotation = ends_wait.map_or("replaced", |_| "stop waiting");
+                    requests.push(spec.unwrap_or_else(|| annotation.to_owned()) + which);
                 }
                 Plan::Act(Action::Delete { name, uid }) => {
                     let (stored, which) = self.stored(&name);

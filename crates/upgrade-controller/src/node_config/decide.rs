@@ -13,7 +13,7 @@
 //! the old NodeOp, and `nodeOpName` is unset until the new NodeOp exists. So a NodeOp that is
 //! missing while `nodeOpName` is set was deleted by another client.
 
-use api_types::conditions::{Reason, add_kstatus, has_finished, types};
+use api_types::conditions::{Reason, add_kstatus, awaits_recovery, has_finished, types};
 use api_types::names::ANNOTATION_RETRY_NODES;
 use api_types::nodeconfig::{
     AcceptedConfig, ConfigSource, NodeConfig, NodeConfigStatus, config_generation, config_name,
@@ -122,6 +122,7 @@ fn is_busy(status: &NodeOpStatus) -> bool {
         |entry: &NodeStatus| entry.is_in_progress() && entry.step != Some(NodeStep::Draining);
     status.node_statuses.values().any(is_past_drain)
         || progress(status) == Some(Reason::AwaitingWorkloads)
+        || awaits_recovery(&status.conditions)
 }
 
 fn has_failure(status: &NodeOpStatus) -> bool {
@@ -203,6 +204,9 @@ impl Observed<'_> {
         let Some(request) = replacement else {
             return Plan::update(status, then);
         };
+        if let Some(action) = Action::stop_waiting(node_op) {
+            return self.act(action, status);
+        }
         let so_far = status.message.clone().unwrap_or_default();
         match &node_op.status {
             Some(reported) if is_busy(reported) => {

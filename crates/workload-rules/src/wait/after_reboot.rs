@@ -23,7 +23,8 @@
 //! # What must stay true
 //!
 //! - A node fails only for a Pod that is unready on it, that its new addons have broken, or that
-//!   gets no node although all nodes are there.
+//!   gets no node although all nodes are there and this one offers less than before. A Pod that
+//!   waits for its registry fails no node.
 //! - The wait ends. Its timer starts again only in `Wait::update_timer`, and in `Wait::expire`
 //!   when the node waits for fewer Pods from then on or for another node whose waits are bounded.
 
@@ -49,6 +50,8 @@ pub struct Situation<'a> {
     pub is_slower_node_away: bool,
     /// `true` for a control-plane node in an upgrade that may roll out new addons.
     pub has_addons: bool,
+    /// `true` if the node is known to have the labels, taints and resources that it had before.
+    pub has_kept_resources: bool,
     /// If this reboot was a repair: the node whose repair comes next.
     pub next_repair: Option<&'a str>,
     /// `minReadySeconds`.
@@ -88,6 +91,9 @@ pub enum WorkloadAction<'a> {
     FailThisNode(Vec<Evidence<'a>>),
     /// Only the upgraded nodes with unready Pods fail.
     FailUpgradedNodes,
+    /// These workloads lack an image or a node, which is no evidence against the change. The node
+    /// stops waiting for them, and the whole operation waits instead.
+    Excuse(Vec<&'a MissingReplicas>),
     /// Nothing points to the operation as the cause.
     Warn,
 }
@@ -243,6 +249,7 @@ impl Wait {
     ) -> WorkloadAction<'a> {
         let missing_replicas = || counts.missing_replicas.iter();
         let (daemon_sets, others): (Vec<_>, Vec<_>) = missing_replicas()
+            .filter(|missing| !lacks_only_room(missing, situation))
             .filter_map(|missing| against_this_node(missing, situation))
             .partition(|(missing, _)| missing.workload.is_daemon_set());
         if !daemon_sets.is_empty() {
@@ -262,7 +269,14 @@ impl Wait {
             self.wait_for(missing)
         } else {
             self.start_over(Phase::Watching);
-            WorkloadAction::Warn
+            let excused: Vec<_> = missing_replicas()
+                .filter(|missing| is_excused(missing, situation))
+                .collect();
+            if excused.is_empty() {
+                WorkloadAction::Warn
+            } else {
+                WorkloadAction::Excuse(excused)
+            }
         }
     }
 
@@ -287,6 +301,21 @@ fn awaits_other_node(missing: &MissingReplicas, situation: &Situation<'_>) -> bo
     may_need_node || missing.pods.unready.contains_key(&Location::SoakingNode)
 }
 
+/// Returns `true` if a node would fail for these missing replicas, if they had no excuse.
+fn is_excused(missing: &MissingReplicas, situation: &Situation<'_>) -> bool {
+    let mut pulls = missing.pods.excused.keys();
+    lacks_only_room(missing, situation)
+        || pulls.any(|at| at.is_upgraded() || points_to_this_node(at, missing, situation))
+}
+
+/// Returns `true` if the missing Pods have no node, although this one offers what it did before and
+/// no drain withholds another. A scale-up may have taken their room.
+fn lacks_only_room(missing: &MissingReplicas, situation: &Situation<'_>) -> bool {
+    situation.has_kept_resources
+        && situation.capacity == Capacity::Complete
+        && missing.pods.unready.keys().eq([&Location::NoNode])
+}
+
 /// Returns why these missing replicas would fail this node, if they would.
 fn against_this_node<'a>(
     missing: &'a MissingReplicas,
@@ -296,16 +325,25 @@ fn against_this_node<'a>(
         .pods
         .unready
         .iter()
-        .find(|(location, _)| match location {
-            Location::ThisNode => true,
-            Location::UpgradedNode(_) | Location::SoakingNode | Location::OtherNode => {
-                situation.has_addons && missing.workload.is_addon()
-            }
-            Location::NoNode => situation.capacity == Capacity::Complete,
-            Location::DisruptedNode | Location::UnavailableNode => false,
-        })
+        .find(|(location, _)| points_to_this_node(location, missing, situation))
         .map(|(_, pod)| pod);
-    (pod.is_some() || missing.workload.is_daemon_set()).then_some((missing, pod))
+    let lacks_daemon = missing.workload.is_daemon_set() && missing.pods.excused.is_empty();
+    (pod.is_some() || lacks_daemon).then_some((missing, pod))
+}
+
+fn points_to_this_node(
+    location: &Location,
+    missing: &MissingReplicas,
+    situation: &Situation<'_>,
+) -> bool {
+    match location {
+        Location::ThisNode => true,
+        Location::UpgradedNode(_) | Location::SoakingNode | Location::OtherNode => {
+            situation.has_addons && missing.workload.is_addon()
+        }
+        Location::NoNode => situation.capacity == Capacity::Complete,
+        Location::DisruptedNode | Location::UnavailableNode => false,
+    }
 }
 
 #[cfg(test)]

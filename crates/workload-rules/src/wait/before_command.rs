@@ -39,21 +39,30 @@
 //!    └─────────────┴────────── Watching
 //! ```
 //!
+//! # The trial
+//!
+//! The drain may still withhold what a replacement needs. It may have evicted `mysql-0`, to which
+//! `web-2` always connects, and which finds no room elsewhere. So if any Pod has no node at the
+//! timeout, the phase `Uncordoned` lets it return, and gives the same replacements a second timeout.
+//! If they stay unready, their nodes fail. If they recover where they are, the drain starts again
+//! and no longer waits for them, so that the wait after the reboot judges them.
+//!
 //! # What must stay true
 //!
 //! - Only a Pod on an upgraded node fails a node, and that is the node which fails.
 //! - The wait ends. Besides progress, which `timer` explains, only [`Wait::resume`] sets the timer
 //!   back: when a Pod leaves the node, and while another node is out of service whose own waits are
-//!   bounded.
+//!   bounded. A wait has at most one trial.
 
 use std::collections::BTreeSet;
 
-use api_types::nodeop::{ReplacementPhase as Phase, ReplacementWait};
+use api_types::nodeop::{DrainTrial, ReplacementPhase as Phase, ReplacementWait};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::timer::WaitTimer;
-use crate::counts::{MissingReplicas, WorkloadCounts};
+use crate::counts::{Location, MissingReplicas, WorkloadCounts};
+use crate::record::RecordedWorkloads;
 use crate::workload::Workload;
 
 /// The node waits only for replacements that appear and are scheduled within this time.
@@ -108,6 +117,8 @@ pub enum ReplacementAction<'a> {
     RepairFirst(&'a str),
     /// The upgraded nodes on which these workloads do not start fail. This node is released.
     FailUpgradedNodes(Vec<&'a MissingReplicas>),
+    /// These workloads only wait for their registry. This node is released until they are whole.
+    Excuse(Vec<&'a MissingReplicas>),
 }
 
 /// The state of the wait.
@@ -126,7 +137,8 @@ impl Wait {
     pub fn resume(mut self, situation: &Situation<'_>) -> Self {
         let now = situation.now;
         match (self.state.phase, situation.drain) {
-            (Phase::Passed, _) | (Phase::Evicting, DrainState::Terminating) => {}
+            (Phase::Passed | Phase::Uncordoned, _) | (Phase::Evicting, DrainState::Terminating) => {
+            }
             // If a PDB allows only one eviction at a time, each replica gets the whole timeout.
             (_, DrainState::Evicted | DrainState::Terminating) => self.start_over(now),
             // The last Pods of the first wave may also have left without an eviction.
@@ -153,7 +165,7 @@ impl Wait {
     pub fn needs_counts(&self, now: Timestamp) -> bool {
         match self.state.phase {
             Phase::Evicting | Phase::Passed => false,
-            Phase::Scheduling | Phase::Starting => true,
+            Phase::Scheduling | Phase::Starting | Phase::Uncordoned => true,
             Phase::Watching => self.is_check_time(now),
         }
     }
@@ -179,28 +191,76 @@ impl Wait {
             return (self, ReplacementAction::AwaitScheduling(workload));
         }
 
-        let failing = failing(counts, situation, self.state.last_ready_time.as_ref());
+        let failing = failing(counts, situation, &self.state);
         let Some(&first) = failing.first() else {
             self.proceed(counts, situation);
             return (self, ReplacementAction::Proceed);
         };
-        self.state.phase = Phase::Starting;
+        if self.state.phase != Phase::Uncordoned {
+            self.state.phase = Phase::Starting;
+        }
         self.state.waiting_for = Some(first.workload.to_string());
         self.state.next_check_time = None;
+        let (broken, excused): (Vec<_>, Vec<_>) = failing
+            .into_iter()
+            .partition(|missing| missing.is_unready_on_upgraded_node());
         let action = if !self.timer.has_expired() {
             ReplacementAction::AwaitReady(first)
         } else if let Some(node) = situation.next_repair {
             ReplacementAction::RepairFirst(node)
+        } else if broken.is_empty() {
+            ReplacementAction::Excuse(excused)
+        } else if self.state.trial.is_none() && unscheduled(counts).is_some() {
+            self.start_trial(&broken, situation.now);
+            ReplacementAction::AwaitReady(first)
         } else {
-            ReplacementAction::FailUpgradedNodes(failing)
+            ReplacementAction::FailUpgradedNodes(broken)
         };
         (self, action)
+    }
+
+    /// Returns the part of the node's record that this wait counts.
+    pub fn awaited(&self, record: &RecordedWorkloads) -> RecordedWorkloads {
+        let tried = self
+            .state
+            .trial
+            .as_ref()
+            .map_or(&[][..], |trial| &trial.workloads);
+        let is_in_trial = self.state.phase == Phase::Uncordoned;
+        record.only(record.ready.keys().filter(|workload| {
+            !workload.is_daemon_set() && tried.contains(&workload.to_string()) == is_in_trial
+        }))
+    }
+
+    fn start_trial(&mut self, broken: &[&MissingReplicas], now: Timestamp) {
+        let pods = |missing: &&MissingReplicas| {
+            let unready = missing.pods.on_upgraded_nodes().map(|_| 1);
+            missing.pods.ready_on_upgraded_nodes + unready.sum::<u32>()
+        };
+        self.start_over(now);
+        self.state.phase = Phase::Uncordoned;
+        self.state.trial = Some(DrainTrial {
+            workloads: broken
+                .iter()
+                .map(|missing| missing.workload.to_string())
+                .collect(),
+            pods: broken.iter().map(pods).sum(),
+        });
     }
 
     /// Makes the transition after a count that has found nothing to wait for.
     fn proceed(&mut self, counts: &WorkloadCounts, situation: &Situation<'_>) {
         let now = situation.now;
         match (self.state.phase, situation.drain) {
+            (Phase::Uncordoned, _) => {
+                // A Pod that has returned to the uncordoned node says nothing about the image.
+                if let Some(trial) = &mut self.state.trial
+                    && counts.ready_on_upgraded_nodes < trial.pods
+                {
+                    trial.workloads.clear();
+                }
+                self.start_over(now);
+            }
             // The longer the drain is held up, the less frequent the counts become.
             (Phase::Watching, _) => {
                 let since = self.state.since.as_ref().map_or(now, |since| since.0);
@@ -240,7 +300,7 @@ impl Wait {
 /// Returns `true` if the wait no longer holds back the second wave of the drain.
 pub fn releases_second_wave(state: &ReplacementWait) -> bool {
     match state.phase {
-        Phase::Evicting | Phase::Scheduling | Phase::Starting => false,
+        Phase::Evicting | Phase::Scheduling | Phase::Starting | Phase::Uncordoned => false,
         Phase::Watching | Phase::Passed => true,
     }
 }
@@ -255,11 +315,16 @@ fn unscheduled(counts: &WorkloadCounts) -> Option<&Workload> {
         .or(counts.may_grow.as_ref())
 }
 
-/// Returns the workloads whose unready Pods on upgraded nodes count against those nodes.
+fn is_any_pod_without_node(counts: &WorkloadCounts) -> bool {
+    let mut missing_replicas = counts.missing_replicas.iter();
+    missing_replicas.any(MissingReplicas::lacks_scheduled_pod)
+}
+
+/// Returns the workloads whose unready Pods on upgraded nodes hold the drained node back.
 fn failing<'a>(
     counts: &'a WorkloadCounts,
     situation: &Situation<'_>,
-    last_ready_time: Option<&Time>,
+    state: &ReplacementWait,
 ) -> Vec<&'a MissingReplicas> {
     // A database may have found no room on another node, or may have left in the second wave while
     // the first was held up. It is down until this node is back, and its clients cannot start
@@ -270,15 +335,14 @@ fn failing<'a>(
     });
     // If the database has a standby, the outage does not show in its own counts. It shows in a
     // client that was Ready before the second wave, and no longer is.
-    let is_any_pod_without_node = counts
-        .missing_replicas
-        .iter()
-        .any(MissingReplicas::lacks_scheduled_pod);
     let may_miss_evicted_pod = |missing: &MissingReplicas| {
-        let was_ready = last_ready_time
+        let was_ready = state
+            .last_ready_time
+            .as_ref()
             .zip(missing.pods.first_unready_created.as_ref())
             .is_some_and(|(checked, created)| created < checked);
-        has_outage || (was_ready && is_any_pod_without_node)
+        state.phase != Phase::Uncordoned
+            && (has_outage || (was_ready && is_any_pod_without_node(counts)))
     };
     // Even during such an outage, the drain does not evict the Pods that keep a workload alive.
     let still_serves_here = |missing: &MissingReplicas| {
@@ -287,7 +351,10 @@ fn failing<'a>(
     counts
         .missing_replicas
         .iter()
-        .filter(|missing| missing.is_unready_on_upgraded_node())
+        .filter(|missing| {
+            missing.is_unready_on_upgraded_node()
+                || missing.pods.excused.keys().any(Location::is_upgraded)
+        })
         .filter(|missing| !may_miss_evicted_pod(missing) || still_serves_here(missing))
         .collect()
 }

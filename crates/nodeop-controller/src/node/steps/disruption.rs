@@ -10,10 +10,12 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use operator_runtime::api::{Result, unless_changed};
+use parking_lot::Mutex;
 use workload_rules::record::RecordedWorkloads;
 use workload_rules::wait::before_command::DrainState;
 
 use super::pods::node_not_ready;
+use super::{Resolved, preflight};
 use crate::annotations::claims::{self, Cordon, Scheduling, claimed_by};
 use crate::annotations::marks::Attempt;
 use crate::annotations::writer;
@@ -30,7 +32,9 @@ use crate::state::reason::{FailureReason, WaitReason};
 use crate::state::{stall, timeouts};
 use crate::workloads::fail_nodes::{Afterward, StepVerdict};
 use crate::workloads::inventory::{self, Ending};
-use crate::workloads::{healed_nodes, pdb_lock, replacements, shortfall, taints_and_devices};
+use crate::workloads::{
+    healed_nodes, pdb_lock, replacements, resources, shortfall, taints_and_devices,
+};
 
 /// Maximum number of precondition checks in one call. A claim is followed by another check, and may
 /// hit a conflict.
@@ -41,12 +45,13 @@ pub(super) async fn draining(
     reconcile: &ReconcileContext<'_>,
     node: &Node,
     entry: &mut NodeStatus,
+    resolved: &Mutex<Resolved>,
 ) -> Result<StepVerdict> {
     let name = node.name_any();
     if reconcile.is_replaced {
         return Ok(StepVerdict::Own(replaced("before its command started")));
     }
-    if is_held_back(reconcile, entry) || reconcile.is_window_closed() {
+    if is_held_back(reconcile, &name, entry) || reconcile.is_window_closed() {
         return Ok(StepVerdict::Own(
             start_over(reconcile, &name, entry, None).await?,
         ));
@@ -59,7 +64,10 @@ pub(super) async fn draining(
         return Ok(StepVerdict::Own(wait));
     }
 
-    let (replacements_outcome, otherwise) =
+    let (replacements_outcome, otherwise) = if replacements::is_in_trial(entry) {
+        let outcome = replacements::advance(reconcile, node, entry, DrainState::HeldUp).await?;
+        (outcome, StepOutcome::InProgress)
+    } else {
         match satisfy_preconditions(reconcile, &name, entry, NodeAction::Command).await? {
             Preparation::Done(live) => (
                 replacements::advance(reconcile, &live, entry, DrainState::Done).await?,
@@ -80,7 +88,8 @@ pub(super) async fn draining(
                 )
             }
             Preparation::Pending(outcome) => (replacements::Outcome::Proceed, outcome),
-        };
+        }
+    };
     let must_yield = matches!(otherwise, StepOutcome::Wait(..))
         && reconcile
             .stalled_for
@@ -94,31 +103,49 @@ pub(super) async fn draining(
         replacements::Outcome::Wait(message) => {
             StepOutcome::wait(WaitReason::WorkloadsNotReady, message)
         }
-        replacements::Outcome::YieldTo(first) => {
-            start_over(reconcile, &name, entry, Some(first)).await?
-        }
+        replacements::Outcome::YieldTo(first) => start_over(reconcile, &name, entry, first).await?,
         replacements::Outcome::Proceed if must_yield => {
             start_over(reconcile, &name, entry, reconcile.stalled_for.clone()).await?
         }
-        replacements::Outcome::Proceed
-            if entry.internal.skips_command
-                && otherwise == StepOutcome::Next(NodeStep::Starting) =>
-        {
-            entry.internal.boot_id = claims::read_boot_id(reconcile.context, &name).await?;
-            entry.reboot_status = Some(RebootStatus::Pending);
-            StepOutcome::Next(NodeStep::AwaitingReboot)
+        replacements::Outcome::Proceed if otherwise == StepOutcome::Next(NodeStep::Starting) => {
+            after_drain(reconcile, node, entry, resolved).await?
         }
         replacements::Outcome::Proceed => otherwise,
     };
     Ok(StepVerdict::Own(outcome))
 }
 
+/// Returns the next step of a node that is empty.
+async fn after_drain(
+    reconcile: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &mut NodeStatus,
+    resolved: &Mutex<Resolved>,
+) -> Result<StepOutcome> {
+    if entry.internal.is_preflight_pending {
+        match preflight::preflight(reconcile, node, entry, resolved).await? {
+            StepOutcome::Next(NodeStep::Waiting) => entry.internal.is_preflight_pending = false,
+            StepOutcome::InProgress => {
+                let message = "Pulling images. The node had no room for that before its drain.";
+                return Ok(StepOutcome::wait(WaitReason::Draining, message));
+            }
+            outcome => return Ok(outcome),
+        }
+    }
+    if !entry.internal.skips_command {
+        return Ok(StepOutcome::Next(NodeStep::Starting));
+    }
+    entry.internal.boot_id = claims::read_boot_id(reconcile.context, &node.name_any()).await?;
+    entry.reboot_status = Some(RebootStatus::Pending);
+    Ok(StepOutcome::Next(NodeStep::AwaitingReboot))
+}
+
 /// Returns `true` if the node has to give up its slot because a gate is closed or the operation has
 /// stopped. A claimed node continues, unless the operation has stopped and a node has failed after
 /// its command: the command itself may then be at fault.
-fn is_held_back(reconcile: &ReconcileContext<'_>, entry: &NodeStatus) -> bool {
+fn is_held_back(reconcile: &ReconcileContext<'_>, name: &str, entry: &NodeStatus) -> bool {
     if entry.internal.claim_time.is_none() {
-        return reconcile.has_stopped || !reconcile.closed_gates.is_empty();
+        return reconcile.has_stopped || reconcile.holds_back(name);
     }
     reconcile.has_stopped
         && reconcile
@@ -134,6 +161,7 @@ fn only_awaits_replacements(
     entry: &NodeStatus,
 ) -> bool {
     entry.reason == Some(NodeReason::WorkloadsNotReady)
+        && !replacements::is_in_trial(entry)
         && entry
             .internal
             .replacements
@@ -183,6 +211,7 @@ pub(super) async fn satisfy_preconditions(
                 entry.internal.claim_time.get_or_insert(Time(reconcile.now));
                 if action == NodeAction::Reboot {
                     taints_and_devices::note(reconcile, &node, entry);
+                    entry.internal.resources = Some(resources::from_node(&node));
                 }
                 kept_pods.record(entry);
                 return Ok(Preparation::Done(node));

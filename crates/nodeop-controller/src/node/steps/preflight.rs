@@ -46,6 +46,7 @@ pub(super) async fn preflight(
     resolved: &Mutex<Resolved>,
 ) -> Result<StepOutcome> {
     let name = node.name_any();
+    entry.internal.is_preflight_pending &= entry.is_in_progress();
     if let Some(outcome) = unavailable(reconcile, node) {
         return Ok(outcome);
     }
@@ -79,6 +80,11 @@ pub(super) async fn preflight(
         cleanup::delete_pod(reconcile.context, &pod).await?;
         return Ok(StepOutcome::InProgress);
     }
+    if needs_drain_first(reconcile, node, entry, &pod) {
+        cleanup::delete_pod(reconcile.context, &pod).await?;
+        entry.internal.is_preflight_pending = true;
+        return Ok(StepOutcome::Next(NodeStep::Waiting));
+    }
     if is_lost(&pod) {
         return match recorded_pull_error(entry) {
             Some(outcome) if pod.is_terminating() => Ok(outcome),
@@ -106,6 +112,27 @@ pub(super) async fn preflight(
             message,
         )),
     }
+}
+
+/// Returns `true` if the kubelet has rejected the Pod for lack of room, which only the node's drain
+/// will make. The scheduler fills a node up to its limit with the Pods of earlier drains.
+///
+/// A worker waits for the control plane first, because its preflight may have to do so too.
+fn needs_drain_first(
+    reconcile: &ReconcileContext<'_>,
+    node: &Node,
+    entry: &NodeStatus,
+    pod: &Pod,
+) -> bool {
+    // The kubelet appends the resource, as in `OutOfpods`. Source: `pkg/kubelet/lifecycle`.
+    let reason = pod
+        .status
+        .as_ref()
+        .and_then(|status| status.reason.as_ref());
+    reason.is_some_and(|reason| reason.starts_with("OutOf"))
+        && reconcile.node_op.spec.drains()
+        && !entry.is_in_progress()
+        && (node.is_control_plane() || !reconcile.is_control_plane_pending)
 }
 
 /// Returns the wait for a failed pull, if the entry has one. The status keeps that wait while the
@@ -187,7 +214,7 @@ fn waits_for_registry(reconcile: &ReconcileContext<'_>, node: &str, pod: &Pod) -
             name != node && entry.step == Some(NodeStep::Preflight) && entry.reason.is_none()
         });
     pods::age(reconcile, pod).as_secs() < reconcile.context.pod_start_seconds / REGISTRY_SHARE
-        || !reconcile.closed_gates.is_empty()
+        || reconcile.holds_back(node)
         || is_another_node_pulling
 }
 

@@ -103,6 +103,30 @@ async fn full_node_fails_unchanged() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn full_node_is_drained_before_its_preflight() {
+    for (code, result) in [(0, NodePhase::Running), (1, NodePhase::Failed)] {
+        let mut world = draining_upgrade(&["a", "b"], &json!({"excludeNodes": ["b"]}));
+        deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
+        let full = json!({"status": {"phase": "Failed", "reason": "OutOfpods"}});
+        for _ in 0..10 {
+            world.reconcile_after(9).await;
+            for pod in world.paths("-preflight") {
+                if exists(&world, "web-0") {
+                    world.patch(&pod, full.clone());
+                }
+            }
+        }
+        assert!(!exists(&world, "web-0"));
+        assert_eq!(count(&world, "/jobs/"), 0);
+        world.end_pods("-preflight", code, "");
+        world.reconcile_after(9).await;
+        assert_eq!(world.entry("a").phase, result);
+        assert_eq!(count(&world, "/jobs/"), usize::from(code == 0));
+        assert_eq!(world.claim_and_cordon("a"), (code == 0, code == 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn retry_continues_after_deletion_during_drain() {
     let mut world = blocked_drain(&drain()).await;
     world.remove(&node_path("a"));

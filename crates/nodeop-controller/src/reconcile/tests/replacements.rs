@@ -354,8 +354,46 @@ async fn single_replica_released_by_pdb_is_no_outage() {
     world.allow_all();
     settle(&mut world).await;
     add_unready_pod(&world, "ReplicaSet", "web-1", "a");
-    run_for(&mut world, 650).await;
+    await_trial(&mut world).await;
+    run_for(&mut world, 600).await;
     assert_only_first_node_failed(&world, "web-1 on a");
+}
+
+/// Waits for the timeout at which `b` is uncordoned, because its drain withholds a Pod.
+async fn await_trial(world: &mut World) {
+    run_for(world, 650).await;
+    assert_eq!(world.claim_and_cordon("b"), (true, false));
+    assert!(message(world, "b").contains("This node is uncordoned meanwhile"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn replacement_that_needs_withheld_pod_fails_no_node() {
+    for (host, is_awaited_again) in [("a", false), ("b", true)] {
+        let mut world = failing_replacement(&json!({}), |world| {
+            deploy(world, "ReplicaSet", "db", &["b", "c"], &json!({}));
+        })
+        .await;
+        add_unschedulable_pod(&world, "db-9");
+        await_trial(&mut world).await;
+        add_pod(&world, "ReplicaSet", "db-9", "b", &json!({}));
+        add_pod(&world, "ReplicaSet", "web-1", host, &json!({}));
+        run_for(&mut world, 10).await;
+        // The second drain withholds the database again.
+        for _ in 0..10 {
+            world.reconcile().await.unwrap();
+            if !exists(&world, "db-9") {
+                add_unschedulable_pod(&world, "db-9");
+                add_unready_pod(&world, "ReplicaSet", "web-1", "a");
+            }
+        }
+        run_for(&mut world, 650).await;
+        if is_awaited_again {
+            assert_only_first_node_failed(&world, "web-1 on a");
+        } else {
+            assert!(is_written(&world, "b"));
+            assert_eq!(world.claim_and_cordon("b"), (true, true));
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -367,7 +405,8 @@ async fn last_webhook_pod_stays_despite_outage() {
     .await;
     add_unschedulable_pod(&world, "db-1");
     add_unready_pod(&world, "ReplicaSet", "webhook-2", "a");
-    run_for(&mut world, 650).await;
+    await_trial(&mut world).await;
+    run_for(&mut world, 600).await;
     assert_only_first_node_failed(&world, "webhook-2 on a");
     assert!(exists(&world, "webhook-1"));
 }

@@ -1,6 +1,7 @@
 //! G9: after its reboot, a node waits for its workloads.
 
 mod hidden_damage;
+mod no_evidence;
 mod taints_and_devices;
 mod whole_cluster;
 
@@ -47,13 +48,22 @@ async fn slow_replacement() -> World {
     world
 }
 
+/// Lets the Pod of `gpu` find no node, because `a` has come back with other labels.
+fn strand_gpu_pod(world: &World) {
+    world.patch(
+        &node_path("a"),
+        json!({"metadata": {"labels": {"gpu": "none"}}}),
+    );
+    add_unschedulable_pod(world, "gpu-1");
+}
+
 /// Returns the result of node `a`, whose Pod gets no node, after this change of another Node.
 async fn result_with_unschedulable_pod(other: Value) -> NodePhase {
     let mut world = draining_upgrade(&["a", "b"], &json!({}));
     deploy(&world, "ReplicaSet", "gpu", &["a"], &json!({}));
     world.reach("a", NodeStep::Verifying).await;
     world.patch(&node_path("b"), other);
-    add_unschedulable_pod(&world, "gpu-1");
+    strand_gpu_pod(&world);
     wait_out_workload_timeout(&mut world).await;
     world.entry("a").phase
 }
@@ -178,7 +188,7 @@ mod other_nodes {
             let mut world = rolling(&["a", "b"], &json!({"concurrency": concurrency}));
             deploy(&world, "ReplicaSet", "gpu", &["a"], &json!({}));
             world.reach("a", NodeStep::Verifying).await;
-            add_unschedulable_pod(&world, "gpu-1");
+            strand_gpu_pod(&world);
             wait_out_workload_timeout(&mut world).await;
             assert_eq!(world.entry("a").phase, expected);
         }
@@ -215,7 +225,7 @@ mod other_nodes {
             annotate(&world, "b", &left_by_failure());
             deploy(&world, "ReplicaSet", "gpu", &["a"], &json!({}));
             world.reach("a", NodeStep::Verifying).await;
-            add_unschedulable_pod(&world, "gpu-1");
+            strand_gpu_pod(&world);
             wait_out_workload_timeout(&mut world).await;
             assert_failed(&world, "a", NodeReason::WorkloadsNotReady, "gpu-1");
         }

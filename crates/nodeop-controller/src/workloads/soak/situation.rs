@@ -45,6 +45,8 @@ impl<'a> Cluster<'a> {
                 .any(|other| is_away(other) && other.internal.claim_time <= entry.since),
             has_addons: waits_for_addons(self.node_op, node)
                 && record.ready.keys().any(Workload::is_addon),
+            // That takes a request, and matters only at the timeout.
+            has_kept_resources: false,
             next_repair: self.next_repair_after(node, entry, record),
             min_ready: min_ready(&self.node_op.spec),
             time_in_step: self.now.duration_since(step_start),

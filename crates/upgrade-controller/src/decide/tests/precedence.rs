@@ -29,6 +29,24 @@ fn skip_policy(fixture: &Fixture) -> SkipPolicy {
 }
 
 #[test]
+fn later_upgrade_ends_wait_for_cluster() {
+    for (spec, expected) in [
+        ("image: v3", "stop waiting"),
+        ("image: v3\npaused: true", ""),
+        ("image: v2", ""),
+    ] {
+        let mut fixture = Fixture::with_status(
+            "image: v2",
+            ["", "ClusterDegraded"],
+            "a: {phase: Completed}",
+        );
+        assert_eq!(fixture.reconcile(), "");
+        fixture.others = vec![other("fix", spec, 100_000)];
+        assert_eq!(fixture.reconcile(), expected, "{spec}");
+    }
+}
+
+#[test]
 fn younger_upgrade_waits_for_older() {
     for (second, name, waits) in [
         (9, "b", true),

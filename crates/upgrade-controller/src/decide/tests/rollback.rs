@@ -500,9 +500,9 @@ fn pull_failure_keeps_its_advice() {
     let mut fixture = failed(SPEC, &nodes);
     fixture.reconcile();
     fixture.report_rollback(COMPLETED, "b: {phase: Completed, report: RolledBack v1}");
-    let advice = "Check the Pod's image and its registry, and retry.";
+    let advice = "Retry when the Pod's image can be pulled.";
     assert!(fixture.message().contains(advice), "{}", fixture.message());
-    assert!(fixture.message().contains("a keeps the image. Check"));
+    assert!(fixture.message().contains("a keeps the image. Retry"));
     let message = fixture.status().node_statuses["b"]
         .message
         .as_ref()

@@ -258,6 +258,16 @@ fn selector_waits_for_changed_nodes_and_keeps_hash() {
 }
 
 #[test]
+fn selector_fails_wait_for_cluster() {
+    let mut fixture = Fixture::with_status(("", Reason::ClusterDegraded), DONE);
+    fixture.edit(OTHER_SELECTOR);
+    assert_eq!(fixture.reconcile(), "patch");
+    fixture.report((types::FAILED, Reason::ClusterDegraded), DONE);
+    assert!(!fixture.reconcile().contains("delete"));
+    assert_eq!(fixture.state(), ["Stalled", "ClusterDegraded"]);
+}
+
+#[test]
 fn reverted_selector_continues_with_same_node_op() {
     let mut fixture = Fixture::with_status(RUNNING, REBOOTING);
     fixture.edit(OTHER_SELECTOR);

@@ -12,6 +12,7 @@ fn worker() -> Situation<'static> {
         capacity: Capacity::Complete,
         is_slower_node_away: false,
         has_addons: false,
+        has_kept_resources: false,
         next_repair: None,
         min_ready: SignedDuration::ZERO,
         time_in_step: SignedDuration::ZERO,
@@ -69,6 +70,7 @@ impl Timeline {
             WorkloadAction::RepairFirst(_) => "repair",
             WorkloadAction::FailThisNode(_) => "fail",
             WorkloadAction::FailUpgradedNodes => "fail others",
+            WorkloadAction::Excuse(_) => "excuse",
             WorkloadAction::Warn => "warn",
         };
         self.waiting_since = (action == "wait").then_some(second);

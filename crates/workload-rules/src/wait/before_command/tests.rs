@@ -69,6 +69,7 @@ impl Timeline {
             ReplacementAction::AwaitScheduling(_) => "schedule",
             ReplacementAction::AwaitReady(_) => "wait",
             ReplacementAction::RepairFirst(_) => "repair",
+            ReplacementAction::Excuse(_) => "excuse",
             ReplacementAction::FailUpgradedNodes(_) => "fail others",
         };
         self.waiting_since = (action != "proceed").then_some(second);
@@ -120,8 +121,6 @@ fn held_up_first_wave_is_checked_again() {
 
 #[test]
 fn drain_awaits_only_replacements_on_upgraded_nodes() {
-    let last_ready = || with_ready_pod_here(failing());
-    let monitor = || unready(MONITOR, Location::NoNode);
     for (elapsed, if_awaited) in [(0, "wait"), (TIMEOUT, "fail others")] {
         // Replacements have until the second 10 to be scheduled.
         let cases = [
@@ -133,7 +132,6 @@ fn drain_awaits_only_replacements_on_upgraded_nodes() {
             (10, Done, vec![unready(WEB, Location::OtherNode)], "proceed"),
             (10, Done, vec![failing()], if_awaited),
             (10, Done, vec![failing(), outage()], "proceed"),
-            (10, Done, vec![failing(), monitor()], if_awaited),
             (
                 10,
                 Done,
@@ -142,7 +140,6 @@ fn drain_awaits_only_replacements_on_upgraded_nodes() {
             ),
             (10, HeldUp, vec![failing()], if_awaited),
             (10, HeldUp, vec![failing(), outage()], "proceed"),
-            (10, HeldUp, vec![last_ready(), outage()], if_awaited),
         ];
         for (row, (second, drain, missing, expected)) in cases.into_iter().enumerate() {
             let mut wait = Timeline::new();
@@ -150,6 +147,24 @@ fn drain_awaits_only_replacements_on_upgraded_nodes() {
             wait.wait.timer = timer_at(elapsed);
             assert_eq!(wait.at(second, drain, missing).2, expected, "{row}");
         }
+    }
+}
+
+#[test]
+fn withheld_pod_gives_replacements_second_timeout() {
+    let monitor: fn() -> Vec<MissingReplicas> =
+        || vec![failing(), unready(MONITOR, Location::NoNode)];
+    let last_ready = || vec![with_ready_pod_here(failing()), outage()];
+    for (drain, missing) in [(Done, monitor), (HeldUp, last_ready)] {
+        let mut wait = Timeline::new();
+        wait.at(0, drain, vec![absent(WEB)]);
+        assert_eq!(wait.at(10, drain, missing()).2, "wait");
+        assert_eq!(
+            wait.at(600, drain, missing()),
+            (Phase::Uncordoned, 0, "wait")
+        );
+        assert_eq!(wait.at(1199, HeldUp, vec![failing()]).2, "wait");
+        assert_eq!(wait.at(1200, HeldUp, vec![failing()]).2, "fail others");
     }
 }
 

@@ -11,7 +11,36 @@ fn operation_reason(world: &World) -> String {
     progressing.unwrap().reason.clone()
 }
 
-fn assert_stopped(world: &World, jobs: usize, texts: &[&str]) {
+/// Checks that the operation has stalled, but is unfinished and holds no node.
+pub(super) fn assert_stalled(world: &World, jobs: usize) {
+    let status = world.status();
+    assert_eq!(status.phase, Some(Phase::Running), "{status:?}");
+    assert_eq!(status.completion_time, None);
+    let stalled = conditions::find(&status.conditions, types::STALLED);
+    assert_eq!(
+        stalled.map(|stalled| &*stalled.reason),
+        Some(STOP),
+        "{status:?}"
+    );
+    assert_eq!(status.summary.unwrap().failed, 0);
+    assert_eq!(count(world, "/jobs/"), jobs);
+    for node in status.node_statuses.keys() {
+        assert_eq!(world.claim_and_cordon(node), (false, false), "{node}");
+    }
+}
+
+/// Checks that the operation has stalled, and fails twelve hours later.
+async fn assert_stops(world: &mut World, jobs: usize, texts: &[&str]) {
+    assert_stalled(world, jobs);
+    let message = world.status().message.unwrap();
+    assert!(message.contains("continues by itself"), "{message}");
+    world.reconcile_after(11 * 3600).await;
+    assert_eq!(world.status().phase, Some(Phase::Running));
+    world.reconcile_after(3600).await;
+    assert_stopped(world, jobs, texts);
+}
+
+pub(super) fn assert_stopped(world: &World, jobs: usize, texts: &[&str]) {
     let status = world.status();
     assert_eq!(status.phase, Some(Phase::Failed), "{status:?}");
     assert_eq!(operation_reason(world), STOP);
@@ -23,13 +52,13 @@ fn assert_stopped(world: &World, jobs: usize, texts: &[&str]) {
     }
 }
 
-fn assert_completed(world: &World) {
+pub(super) fn assert_completed(world: &World) {
     let status = world.status();
     assert_eq!(status.phase, Some(Phase::Completed), "{status:?}");
 }
 
 /// Returns an upgrade of these nodes. The node `x` has the Pods of `web`, and is not selected.
-fn with_bystander(nodes: &[&str], fields: &Value) -> World {
+pub(super) fn with_bystander(nodes: &[&str], fields: &Value) -> World {
     let selector = json!({"matchExpressions": [{"key": "pool", "operator": "DoesNotExist"}]});
     let fields = with(json!({"nodeSelector": selector}), fields);
     let world = draining_upgrade(&[nodes, &["x"]].concat(), &fields);
@@ -43,16 +72,16 @@ fn template(hash: &str) -> Value {
     json!({"metadata": {"labels": {"pod-template-hash": hash}}})
 }
 
-fn crash(world: &World) {
+pub(super) fn crash(world: &World) {
     set_waiting(world, "web-0", "CrashLoopBackOff");
 }
 
-fn heal(world: &World) {
+pub(super) fn heal(world: &World) {
     add_pod(world, "Deployment", "web-0", "x", &template("one"));
 }
 
 /// Completes a node, and lets `happen` change the cluster during its reboot.
-async fn reboot_while(world: &mut World, node: &str, happen: impl FnOnce(&World)) {
+pub(super) async fn reboot_while(world: &mut World, node: &str, happen: impl FnOnce(&World)) {
     world.reach(node, NodeStep::Verifying).await;
     happen(world);
     verify(world, node, 0, "Upgraded v2").await;
@@ -74,8 +103,8 @@ async fn server_that_breaks_remote_application_stops_upgrade() {
     run_for(&mut world, 270).await;
     assert_eq!(operation_reason(&world), WAIT);
     run_for(&mut world, 100).await;
-    assert_stopped(
-        &world,
+    assert_stops(
+        &mut world,
         1,
         &[
             "Deployment shop/web (1 of 2 Ready, Pod web-0 on x: CrashLoopBackOff)",
@@ -84,7 +113,8 @@ async fn server_that_breaks_remote_application_stops_upgrade() {
             "`kubectl kairos rollback cp-1`",
             "`kubectl kairos retry rollout -n shop`",
         ],
-    );
+    )
+    .await;
     assert_eq!(world.entry("cp-1").phase, NodePhase::Completed);
     assert_eq!(event_type(&world, "OperationFailed").unwrap(), "Warning");
 }
@@ -97,7 +127,7 @@ async fn replacement_that_fails_elsewhere_stops_operation() {
     add_unready_pod(&world, "ReplicaSet", "web-1", "b");
     wait_out_workload_timeout(&mut world).await;
     run_for(&mut world, 620).await;
-    assert_stopped(&world, 1, &["web-1 on b"]);
+    assert_stops(&mut world, 1, &["web-1 on b"]).await;
 }
 
 fn preempt(world: &World) {
@@ -112,7 +142,12 @@ async fn preempted_database_stops_operation_at_its_end() {
     reboot_while(&mut world, "a", preempt).await;
     assert_eq!(world.status().phase, Some(Phase::Running));
     run_for(&mut world, 620).await;
-    assert_stopped(&world, 1, &["shop/db (0 of 1 Ready, Pod db-0 has no node"]);
+    assert_stops(
+        &mut world,
+        1,
+        &["shop/db (0 of 1 Ready, Pod db-0 has no node"],
+    )
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -125,7 +160,7 @@ async fn compares_after_servers_first_worker_and_last_node() {
             reboot_while(&mut world, node, happen).await;
         }
         run_for(&mut world, 620).await;
-        assert_stopped(&world, jobs, &["web-0"]);
+        assert_stops(&mut world, jobs, &["web-0"]).await;
     }
 }
 
@@ -162,7 +197,17 @@ async fn pod_that_is_ready_between_crashes_has_not_recovered() {
         restart_after_crash(&world, "web-0", 30);
         run_for(&mut world, 40).await;
     }
-    assert_stopped(&world, 1, &["web-0 on x: does not stay Ready"]);
+    assert_stalled(&world, 1);
+    assert_progressing(
+        &world,
+        Reason::ClusterDegraded,
+        "web-0 on x: does not stay Ready",
+    );
+    for _ in 0..30 {
+        restart_after_crash(&world, "web-0", 30);
+        run_for(&mut world, 40).await;
+    }
+    assert_stalled(&world, 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -261,7 +306,7 @@ async fn addon_counts_across_templates() {
     })
     .await;
     run_for(&mut world, 620).await;
-    assert_stopped(&world, 1, &["Deployment kube-system/web"]);
+    assert_stops(&mut world, 1, &["Deployment kube-system/web"]).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -281,7 +326,7 @@ async fn compares_before_pause_or_window_and_counts_anew() {
             crash(&world);
             run_for(&mut world, 620).await;
             if is_damage {
-                assert_stopped(&world, 2, &["web-0"]);
+                assert_stops(&mut world, 2, &["web-0"]).await;
             } else {
                 world.patch(NODE_OP, reopened.clone());
                 complete(&mut world, "c").await;
@@ -304,7 +349,7 @@ async fn skipped_last_node_does_not_hide_damage() {
     .await;
     run_for(&mut world, 620).await;
     assert_eq!(reason(&world, "c"), "Skipped");
-    assert_stopped(&world, 2, &["web-0"]);
+    assert_stops(&mut world, 2, &["web-0"]).await;
 }
 
 /// The application may need a database that is down with the other node.
@@ -339,7 +384,7 @@ async fn damage_of_failed_image_does_not_block_its_fix() {
         if is_fixed {
             assert_completed(&world);
         } else {
-            assert_stopped(&world, 2, &["web-0 on a"]);
+            assert_stops(&mut world, 2, &["web-0 on a"]).await;
         }
     }
 }
@@ -354,7 +399,7 @@ async fn retry_names_what_is_still_down() {
         }
         reboot_while(&mut world, nodes[done - 1], crash).await;
         run_for(&mut world, 620).await;
-        assert_stopped(&world, done, &[]);
+        assert_stops(&mut world, done, &[]).await;
 
         let down = world.get(NODE_OP)["status"]["rollout"]["workloadsDown"].take();
         let kept = json!({"status": {"rollout": {"workloadsDown": down}}});
@@ -390,7 +435,7 @@ async fn health_checks_follow_last_node() {
         if passes {
             assert_completed(&world);
         } else {
-            assert_stopped(&world, 1, &["Storage"]);
+            assert_stops(&mut world, 1, &["Storage"]).await;
         }
         assert_eq!(cluster_lists(&world), 2);
     }
