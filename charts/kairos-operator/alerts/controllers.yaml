@@ -131,7 +131,7 @@ groups:
   # Both the nodeop-controller and the upgrade-controller report this state. `last_over_time` bridges
   # a restart, and `unless` ends that at the first progress, so that short waits do not add up. A
   # pre-rollout Job has no timeout, so it counts as blocked after half an hour. Health checks are
-  # expected to fail while another upgrade runs, such as a canary.
+  # expected to fail while another upgrade runs, such as a canary. ClusterDegraded has its own alert.
   - alert: KairosRolloutBlocked
     expr: >-
       max by (cluster, resource_namespace, name, node, reason) (
@@ -140,11 +140,11 @@ groups:
       )
       or on (cluster, resource_namespace, name)
       max by (cluster, resource_namespace, name, reason) (
-        last_over_time(kairos_nodeop_info{state="Blocked"}[5m])
+        last_over_time(kairos_nodeop_info{state="Blocked", reason!="ClusterDegraded"}[5m])
         unless on (cluster, resource_namespace, name) kairos_nodeop_info{state!="Blocked"}
-        or last_over_time(kairos_upgrade_info{state="Blocked"}[5m])
+        or last_over_time(kairos_upgrade_info{state="Blocked", reason!="ClusterDegraded"}[5m])
         unless on (cluster, resource_namespace, name) kairos_upgrade_info{state!="Blocked"}
-        or last_over_time(kairos_nodeconfig_info{state="Blocked"}[5m])
+        or last_over_time(kairos_nodeconfig_info{state="Blocked", reason!="ClusterDegraded"}[5m])
         unless on (cluster, resource_namespace, name) kairos_nodeconfig_info{state!="Blocked"}
         or last_over_time(kairos_nodeop_info{reason="BeforeFirstNode"}[5m])
         and on (cluster, resource_namespace, name, reason) last_over_time(kairos_nodeop_info[5m] offset 30m)

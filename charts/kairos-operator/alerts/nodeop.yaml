@@ -26,6 +26,19 @@ groups:
         The NodeOp {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }} has
         failed{{ with $labels.node }} on {{ . }}{{ end }} with the reason {{ $labels.reason }}. Its status says what to do.
       runbook_url: docs/troubleshooting.md#kairosoperationfailed
+  # The metrics name no workload, because every Pod may read them.
+  - alert: KairosClusterDegraded
+    expr: >-
+      max by (cluster, resource_namespace, name) (last_over_time(kairos_nodeop_wait_deadline_timestamp_seconds[5m]))
+    labels:
+      severity: warning
+    annotations:
+      summary: An operation waits for the cluster to recover
+      description: >-
+        {{ $labels.resource_namespace }}/{{ $labels.name }} of {{ or $labels.cluster "the cluster" }} waits for a workload
+        or a health check until {{ $value | humanizeTimestamp }}, and continues by itself if that recovers. Its status
+        names the cause, and the command that continues without it.
+      runbook_url: docs/troubleshooting.md#kairosclusterdegraded
   - alert: KairosRebootOverdue
     expr: >-
       time() - max by (cluster, resource_namespace, name, node) (

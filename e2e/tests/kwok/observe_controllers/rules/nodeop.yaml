@@ -138,3 +138,24 @@ tests:
         runbook_url: docs/troubleshooting.md#kairosworkloadshort
   - {eval_time: 22m, alertname: KairosWorkloadShort, exp_alerts: *workload-short}
   - {eval_time: 60m, alertname: KairosWorkloadShort}
+- name: a wait for the cluster alerts at once, across a restart and until it ends
+  interval: 1m
+  input_series:
+  - series: 'kairos_nodeop_wait_deadline_timestamp_seconds{cluster="site",resource_namespace="default",name="u",upgrade="u",instance="old"}'
+    values: '_x10 43800x20 stale'
+  - series: 'kairos_nodeop_wait_deadline_timestamp_seconds{cluster="site",resource_namespace="default",name="u",upgrade="u",instance="new"}'
+    values: '_x34 43800x20 stale'
+  alert_rule_test:
+  - {eval_time: 9m, alertname: KairosClusterDegraded}
+  - eval_time: 11m
+    alertname: KairosClusterDegraded
+    exp_alerts: &cluster-degraded
+    - exp_labels: {severity: warning, cluster: site, resource_namespace: default, name: u}
+      exp_annotations:
+        summary: An operation waits for the cluster to recover
+        description: >-
+          default/u of site waits for a workload or a health check until 1970-01-01 12:10:00 +0000 UTC, and continues by
+          itself if that recovers. Its status names the cause, and the command that continues without it.
+        runbook_url: docs/troubleshooting.md#kairosclusterdegraded
+  - {eval_time: 33m, alertname: KairosClusterDegraded, exp_alerts: *cluster-degraded}
+  - {eval_time: 62m, alertname: KairosClusterDegraded}
