@@ -25,6 +25,7 @@ mod rollbacks;
 mod true_success;
 mod unverified;
 mod upgrade_limits;
+mod waits;
 mod workloads;
 
 use std::collections::BTreeMap;
@@ -223,6 +224,7 @@ impl World {
 
     fn operation_changed(&mut self, before: Option<&Object>, after: &Object) {
         self.record_operation(before, after);
+        self.note_wait(after);
         let uid = after.uid();
         for (node, entry) in entries(after) {
             let old = before.map_or(&Value::Null, |before| {
@@ -322,6 +324,7 @@ impl World {
                 image_id: None,
                 paused_since: None,
                 window_closed_since: None,
+                waiting_since: None,
                 work: BTreeMap::new(),
             });
         let drains = |object: &Object| object["spec"]["drainOptions"]["enabled"] == true;

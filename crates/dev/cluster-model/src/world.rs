@@ -129,6 +129,7 @@ impl World {
         self.observe_workloads();
         self.observe_apps();
         self.observe_losses();
+        self.observe_wait();
         self.deliver_watch_events();
     }
 

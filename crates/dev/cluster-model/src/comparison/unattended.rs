@@ -13,7 +13,7 @@ use crate::machines::claimant;
 use crate::run::{Controllers, run_until};
 use crate::scenario::{MAIN, NAMESPACE, NEW_IMAGE, NEXT_IMAGE, OLD_IMAGE};
 use crate::state::history::{entries, has_failed};
-use crate::store::{Kind, items, text};
+use crate::store::Kind;
 use crate::time::{FIRST_OPERATION, Seconds};
 use crate::world::World;
 
@@ -141,12 +141,7 @@ pub fn unattended(
     let mut world = world.lock();
     let end = world.upgrade_result(cluster);
     let upgrade = world.store.get(Kind::NodeOpUpgrade, MAIN).unwrap();
-    // G6 allows these waits without a deadline: for an admission webhook that the image has broken,
-    // and for a health check of the user.
-    let may_wait = items(&upgrade["status"]["conditions"])
-        .iter()
-        .any(|condition| matches!(text(&condition["reason"]), "PodRejected" | "HealthCheck"));
-    if end == Some(End::Stuck) && !may_wait {
+    if end == Some(End::Stuck) && !world.may_wait_without_deadline() {
         let message = world.upgrade_message();
         world.violate("G6 unattended-stuck", message);
     }
@@ -238,7 +233,7 @@ impl World {
 
     /// Returns `true` if neither the operator nor a watchdog does anything more, and the workloads
     /// have had their time to come back.
-    fn is_morning(&self, cluster: &Cluster) -> bool {
+    pub(super) fn is_morning(&self, cluster: &Cluster) -> bool {
         let awaits_fallback = self
             .machines
             .keys()

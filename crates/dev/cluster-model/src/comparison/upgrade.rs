@@ -9,7 +9,7 @@ use crate::catalog::Entry;
 use crate::scenario::{MAIN, NEW_IMAGE, Operation};
 use crate::state::app::App;
 use crate::state::history::{entries, has_failed};
-use crate::store::{Kind, text};
+use crate::store::{Kind, items, text};
 use crate::time::{FIRST_OPERATION, Seconds};
 use crate::world::World;
 
@@ -23,6 +23,8 @@ pub(super) enum End {
     Completed,
     /// The upgrade failed. Contains the reason of one of the failed nodes, if there is one.
     Failed(String),
+    /// It makes no progress because it waits for a degraded cluster, within the deadline for that.
+    Waiting,
     Stuck,
 }
 
@@ -32,6 +34,7 @@ impl End {
         match self {
             Self::Completed => "completed",
             Self::Failed(reason) => reason,
+            Self::Waiting => "waiting",
             Self::Stuck => "stuck",
         }
     }
@@ -121,9 +124,24 @@ impl World {
             }
             _ => {
                 let deadline = last_change + cluster.timeouts.total() + MARGIN;
-                (self.now > MAX_DURATION.min(deadline)).then_some(End::Stuck)
+                if self.now <= deadline.min(MAX_DURATION + self.history.time_waited) {
+                    None
+                } else if self.is_within_wait(MARGIN) {
+                    Some(End::Waiting)
+                } else {
+                    Some(End::Stuck)
+                }
             }
         }
+    }
+
+    /// Returns `true` in the waits that G6 allows without a deadline: for an admission webhook that
+    /// is broken, and for a health check of the user.
+    pub(super) fn may_wait_without_deadline(&self) -> bool {
+        let upgrade = self.store.get(Kind::NodeOpUpgrade, MAIN).unwrap();
+        items(&upgrade["status"]["conditions"])
+            .iter()
+            .any(|condition| matches!(text(&condition["reason"]), "PodRejected" | "HealthCheck"))
     }
 
     /// Returns a map from each node that the status shows as failed to its reason.

@@ -34,7 +34,7 @@ impl World {
     }
 
     /// Returns `true` if a Pod serves, and not just until its next crash.
-    fn works(&self, member: &Member) -> bool {
+    pub(crate) fn works(&self, member: &Member) -> bool {
         self.is_serving(&member.pod) && self.harm_on(member.replica, member.node()).is_none()
     }
 

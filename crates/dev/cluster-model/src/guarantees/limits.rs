@@ -8,11 +8,12 @@ use super::{RESTORED, has_slot};
 use crate::disturbance::Disturbance;
 use crate::machines::NEW_NODE;
 use crate::scenario::{MAIN, NEW_IMAGE};
+use crate::state::app::App;
 use crate::state::history::{
     Action, Cordon, OperationRecord, Work, entries, has_failed, is_terminal,
 };
 use crate::state::machine::Role;
-use crate::store::{Object, text};
+use crate::store::{Object, items, text};
 use crate::time::seconds;
 use crate::world::World;
 
@@ -244,21 +245,26 @@ impl World {
         }
     }
 
+    /// Returns `true` if the model's own Pods confirm a stop with `ClusterDegraded`: a workload
+    /// that the status names is damaged, or one of the user's health checks has a reason to fail.
+    fn confirms_degradation(&self, record: &OperationRecord) -> bool {
+        let named = items(&record.object["status"]["rollout"]["workloadsDown"]);
+        let has_checks = record.object["spec"]["healthChecks"][0].is_object();
+        let is_reason = |(index, app): (usize, &App)| {
+            let name = format!(" {}/{}", app.namespace, app.name);
+            let is_named = named.iter().any(|workload| text(workload).ends_with(&name));
+            (is_named || has_checks && app.has_health_check) && self.is_damaged(index)
+        };
+        self.apps.all.iter().enumerate().any(is_reason) || has_checks && !self.is_storage_healthy()
+    }
+
     /// Checks that a finished operation has left out no node without a reason.
     pub(super) fn check_nothing_left_out(&mut self, operation: &str) {
         let record = &self.history.operations[operation];
         if record.object["status"]["rollout"]["degradation"].is_string() {
-            // The model's own Pods have to confirm the reason for such a stop. A Pod in a crash loop
-            // serves between its crashes.
-            let has_crash_loop = self.pods.values().any(|pod| pod.crash_loop.is_some());
-            if self.apps_with_missing_pods().is_empty()
-                && self.is_storage_healthy()
-                && !has_crash_loop
-            {
-                self.violate(
-                    "G5 stopped-early",
-                    "it has stopped, and all workloads are whole",
-                );
+            if !self.confirms_degradation(record) {
+                let explanation = "it has stopped, and the workloads that it names are whole";
+                self.violate("G5 stopped-early", explanation);
             }
             return;
         }

@@ -88,7 +88,7 @@ impl World {
     }
 
     /// Returns `true` if a node has the cordon of a failure, or runs an image that failed on it.
-    fn needs_repair(&self, node: &str) -> bool {
+    pub(super) fn needs_repair(&self, node: &str) -> bool {
         let record = &self.history.nodes[node];
         record.cordon == Some(Cordon::MarksFailure)
             || (record.failed_images).contains(&self.machines[node].booted.image)

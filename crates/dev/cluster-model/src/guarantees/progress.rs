@@ -66,12 +66,13 @@ impl World {
             .flat_map(|kind| self.store.list(kind))
             .find(|operation| !is_settled(operation));
         let last_change = self.history.last_progress.max(self.script.last_disturbance);
-        let is_in_time = self.now <= MAX_DURATION + self.script.time_off;
+        let is_in_time = self.now <= MAX_DURATION + self.script.time_off + self.history.time_waited;
         if let Some(operation) = unsettled {
             self.history.last_busy = self.now;
             // An outage does not count toward a deadline.
             let since = last_change.max(self.api_up_since.unwrap_or_default());
-            let is_stuck = self.now > since + MAX_STALL + self.wait_for_restore() || !is_in_time;
+            let is_late = self.now > since + MAX_STALL + self.wait_for_restore() || !is_in_time;
+            let is_stuck = is_late && !self.is_within_wait(MAX_STALL);
             if is_stuck {
                 self.check_stuck(&operation);
             }

@@ -101,6 +101,8 @@ pub(crate) struct OperationRecord {
     pub(crate) image_id: Option<String>,
     pub(crate) paused_since: Option<Seconds>,
     pub(crate) window_closed_since: Option<Seconds>,
+    /// Since when it has been waiting with `ClusterDegraded`, after its timeout for workloads.
+    pub(crate) waiting_since: Option<Seconds>,
     pub(crate) work: BTreeMap<String, Work>,
 }
 
@@ -239,6 +241,10 @@ pub(crate) struct History {
     pub(crate) has_user_deletion: bool,
     /// When a node last changed its step or phase.
     pub(crate) last_progress: Seconds,
+    /// The duration of all waits with `ClusterDegraded` that have ended.
+    pub(crate) time_waited: Seconds,
+    /// Since when all workloads have been whole during such a wait.
+    pub(crate) whole_since: Option<Seconds>,
     /// When an operation last had work left.
     pub(crate) last_busy: Seconds,
     /// The current second, and the number of API calls in it.
