@@ -121,6 +121,25 @@ fn stranding(night: &Night, rollback: Rollback) -> Option<&'static str> {
     }
 }
 
+/// Returns `true` if a defect and its fix have left a workload short that was whole at the failure,
+/// and that a good image leaves whole. Any reboot harms some workloads, such as a stuck rollout.
+fn fix_leaves_damage(night: &Night, rollback: Rollback) -> bool {
+    let morning = &night.morning;
+    // A node that keeps the defect has a class of its own.
+    if night.release != Release::Fixed
+        || morning.harmed_later.is_empty()
+        || !morning.stranded.is_empty()
+    {
+        return false;
+    }
+    let cluster = Cluster::generate(night.seed);
+    let good = unattended(&cluster, Release::Good, rollback, controllers);
+    morning
+        .harmed_later
+        .iter()
+        .any(|workload| !good.short.contains(workload))
+}
+
 /// Returns the classes of all violations in a night.
 fn violations(night: &Night, rollback: Rollback) -> impl Iterator<Item = &str> {
     let morning = &night.morning;
@@ -131,6 +150,7 @@ fn violations(night: &Night, rollback: Rollback) -> impl Iterator<Item = &str> {
         .iter()
         .map(String::as_str)
         .chain(stranding(night, rollback))
+        .chain(fix_leaves_damage(night, rollback).then_some("G9 fix-harms-other-workload"))
         .chain(reboots_twice.then_some("G12 needless-reboot"))
 }
 
