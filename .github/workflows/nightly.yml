@@ -123,7 +123,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        test: [good_image_completes, unattended]
+        test: [good_image_completes, unattended, busy_cluster_stops, table_of_endings]
     steps:
     - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       with:

@@ -6,6 +6,7 @@ mod fixed;
 mod health;
 mod objects;
 mod pdbs;
+mod pulls;
 mod scheduler;
 
 use serde_json::{Value, json};
@@ -76,6 +77,7 @@ impl World {
             let pod = self.create_member(replica, Some(node));
             if self.now == 0 {
                 self.pods.get_mut(pod.name()).unwrap().run = Run::Running { since: 0 };
+                self.note_pulled(replica, node);
             }
         }
     }

@@ -63,7 +63,8 @@ pub(crate) enum Entry {
     VirtualMachines(Pods),
     /// A Deployment that exits at its start unless its database answers, as Gitea does after
     /// `DB_RETRIES` attempts. A Pod that has started stays Ready. The database is a StatefulSet,
-    /// whose first replica is the primary. Further replicas are standbys that no client can use.
+    /// whose first replica is the primary. Further replicas are standbys that no client can use. A
+    /// client with an [`Update`] is a StatefulSet too.
     ///
     /// <https://docs.gitea.com/administration/config-cheat-sheet#database-database>
     WithDatabase { client: Pods, database: Pods },
@@ -91,6 +92,8 @@ pub(crate) enum Entry {
     Deployment(Pods),
     /// <https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/>
     StatefulSet(Pods),
+    /// <https://kubernetes.io/docs/concepts/workloads/controllers/daemonset/>
+    DaemonSet(Pods),
 }
 
 /// What a user chooses for the Pods of an entry.
@@ -113,6 +116,8 @@ pub(crate) struct Pods {
     pub(crate) update: Option<Update>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) preempts: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) pulls_always: bool,
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -142,6 +147,7 @@ impl Pods {
             change: self.change,
             update: self.update,
             preempts: self.preempts,
+            pulls_always: self.pulls_always,
             ..App::default()
         }
     }
@@ -230,13 +236,17 @@ impl Entry {
                 has_large_image: true,
                 ..app(pods, "large", Owner::Deployment)
             }),
-            Self::WithDatabase { client, database } => vec![
-                App {
+            Self::WithDatabase { client, database } => {
+                let owner = match client.update {
+                    Some(_) => Owner::StatefulSet,
+                    None => Owner::Deployment,
+                };
+                let client = App {
                     function: Function::Client,
-                    ..app(client, "client", Owner::Deployment)
-                },
-                app(database, "db", Owner::StatefulSet),
-            ],
+                    ..app(client, "client", owner)
+                };
+                vec![client, app(database, "db", Owner::StatefulSet)]
+            }
             Self::Webhook(pods) => vec![App {
                 namespace: "policy",
                 function: Function::Webhook,
@@ -249,6 +259,7 @@ impl Entry {
             Self::Job(pods) => vec![app(pods, "job", Owner::Job)],
             Self::Deployment(pods) => vec![app(pods, "web", Owner::Deployment)],
             Self::StatefulSet(pods) => vec![app(pods, "db", Owner::StatefulSet)],
+            Self::DaemonSet(pods) => vec![app(pods, "agent", Owner::DaemonSet)],
         }
     }
 
@@ -268,7 +279,8 @@ impl Entry {
             | Self::Runners(pods)
             | Self::Job(pods)
             | Self::Deployment(pods)
-            | Self::StatefulSet(pods) => vec![pods],
+            | Self::StatefulSet(pods)
+            | Self::DaemonSet(pods) => vec![pods],
         }
     }
 

@@ -23,7 +23,7 @@ mod upgrade;
 use std::fmt;
 
 pub use self::bad_image::{BadImage, DefectKind};
-pub use self::busy::{BusyEnd, BusyRun, busy};
+pub use self::busy::{BusyCluster, BusyEnd, BusyRun, Cause};
 pub use self::cluster::Cluster;
 pub use self::reference::Verdict;
 use self::remedy::KnownLimitation;

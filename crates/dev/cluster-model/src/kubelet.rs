@@ -170,7 +170,11 @@ impl World {
             }
             _ if pod.is_terminating() => Exit::new(137, ""),
             Run::Running { since } => self.run_container(pod, since)?,
-            Run::Pending { .. } | Run::PullFailing | Run::StartFailing | Run::Initializing => {
+            Run::Pending { .. }
+            | Run::PullFailing
+            | Run::AppPullFailing(_)
+            | Run::StartFailing
+            | Run::Initializing => {
                 return self.start(pod);
             }
         };
@@ -204,6 +208,10 @@ impl World {
         {
             return None;
         }
+        if let Some(failing) = self.pull_app_image(pod.name()) {
+            return (self.pods[pod.name()].run != failing).then_some(failing);
+        }
+        let state = &self.pods[pod.name()];
         let is_slow = state.node == self.scenario.target() && self.has_fault(Fault::SlowPull);
         if state.purpose == Purpose::Preflight && is_slow {
             return None;
@@ -239,10 +247,12 @@ impl World {
         if is_gone || state.reported != current {
             let clock_error = self.machines[&state.node].clock_error;
             // A container that has restarted was not Ready in between, even if nobody saw that.
-            let is_unchanged = state
-                .reported
-                .as_ref()
-                .is_some_and(|report| report.is_ready == is_ready && report.run == state.run);
+            let is_unchanged = state.reported.as_ref().is_some_and(|report| {
+                let is_pulling = |run: &Run| matches!(run, Run::AppPullFailing(_));
+                let is_same_run =
+                    report.run == state.run || is_pulling(&report.run) && is_pulling(&state.run);
+                report.is_ready == is_ready && is_same_run
+            });
             let ready = if is_unchanged {
                 pod["status"]["conditions"][0].clone()
             } else {
@@ -309,6 +319,10 @@ impl World {
                     ..Exit::new(255, "")
                 };
                 state.run = Run::Ended { at: now, exit };
+            }
+            // The kubelet keeps its back-off in memory.
+            if matches!(state.run, Run::AppPullFailing(_)) {
+                state.run = Run::Pending { since: now };
             }
             if let Run::Running { since } = state.run {
                 if state.purpose == Purpose::Workload {

@@ -55,8 +55,8 @@ mod watchdog;
 mod world;
 
 pub use comparison::{
-    BadImage, BusyEnd, BusyRun, Cluster, Comparison, Counterexample, DefectKind, Image, Morning,
-    Release, Rollback, Verdict, busy, compare, unattended,
+    BadImage, BusyCluster, BusyEnd, BusyRun, Cause, Cluster, Comparison, Counterexample,
+    DefectKind, Image, Morning, Release, Rollback, Verdict, compare, unattended,
 };
 pub use cost::{Cost, LargeRun};
 pub use ending::{Ending, MachineEnding};

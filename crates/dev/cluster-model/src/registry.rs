@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use crate::scenario::NEW_IMAGE;
+use crate::state::app::{App, Harm};
 use crate::state::faults::Fault;
 use crate::store::{Object, items, text};
 use crate::world::World;
@@ -22,8 +24,14 @@ fn first_container_with_image(pod: &Object) -> &Value {
 }
 
 impl World {
+    /// Returns `true` if the node runs an image that breaks all pulls.
+    fn cannot_pull(&self, node: &str) -> bool {
+        let breaks_pulls = |app: &App| matches!(app.harm, Some(Harm::NoPull(_)));
+        self.machines[node].booted.image == NEW_IMAGE && self.apps.all.iter().any(breaks_pulls)
+    }
+
     /// Gets the image of a Pod as a kubelet does. Returns its `imageID`, or `None` if the node
-    /// would have to pull it while the registry is down.
+    /// would have to pull it, and cannot reach the registry.
     pub(crate) fn pull(&mut self, pod: &Object, node: &str) -> Option<String> {
         let container = first_container_with_image(pod);
         let reference = text(&container["image"]);
@@ -43,7 +51,7 @@ impl World {
         let copy = copy.or(agent).or(stale);
         let found = match copy {
             Some(copy) if container["imagePullPolicy"] != "Always" => copy,
-            _ if self.has_fault(Fault::RegistryDown) => return None,
+            _ if self.has_fault(Fault::RegistryDown) || self.cannot_pull(node) => return None,
             _ => requested.unwrap_or_else(|| digest(STALE + 1 + self.tag_moves)),
         };
         let images = &mut self.machine(node).images;

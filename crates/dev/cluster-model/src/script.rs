@@ -394,12 +394,7 @@ impl World {
             }
             D::UncordonOnFailure => self.edit_spec(&json!({"uncordonOnFailure": true})),
             D::SetRollback => self.edit_spec(&json!({"rollbackOnFailure": true})),
-            D::RollBackByHand => {
-                let (nodes, agent) = (vec![target.to_owned()], "example.com/agent:v1");
-                let mut manifest = Operation::Reboot.manifest("by-hand");
-                manifest["spec"] = json!(rollback::spec(nodes, agent, &RollbackScope::AnyImage));
-                self.create_operation(Kind::NodeOp, manifest);
-            }
+            D::RollBackByHand => self.roll_back_by_hand(target),
             D::ChangeImage => self.edit_spec(&json!({"image": operation.newer_image()})),
             D::RevertImage => {
                 self.edit_spec(&json!({"image": OLD_IMAGE, "allow": ["Downgrade"]}));
@@ -516,6 +511,14 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Creates the NodeOp of `kubectl kairos rollback`.
+    pub(crate) fn roll_back_by_hand(&mut self, node: &str) {
+        let (nodes, agent) = (vec![node.to_owned()], "example.com/agent:v1");
+        let mut manifest = Operation::Reboot.manifest("by-hand");
+        manifest["spec"] = json!(rollback::spec(nodes, agent, &RollbackScope::AnyImage));
+        self.create_operation(Kind::NodeOp, manifest);
     }
 
     fn edit_config(&mut self, setting: Setting) {

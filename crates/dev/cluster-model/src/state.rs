@@ -7,5 +7,6 @@ pub(crate) mod history;
 pub(crate) mod machine;
 pub(crate) mod pod;
 pub(crate) mod processes;
+pub(crate) mod pull;
 pub(crate) mod request;
 pub(crate) mod watch;

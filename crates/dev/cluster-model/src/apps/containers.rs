@@ -18,10 +18,10 @@ const WORK_DURATION: Seconds = 150;
 const CRASH_AFTER: Seconds = 3;
 /// Time after which a container with [`Harm::LateCrash`] exits.
 const LATE_CRASH_AFTER: Seconds = 30;
-/// The kubelet's delay before a restart, which doubles with each crash.
+/// The kubelet's delay before a restart or another pull, which doubles with each failure.
 /// <https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#restart-policy>
-const FIRST_BACKOFF: Seconds = 10;
-const MAX_BACKOFF: Seconds = 300;
+pub(super) const FIRST_BACKOFF: Seconds = 10;
+pub(super) const MAX_BACKOFF: Seconds = 300;
 /// Time that the pull of a large image takes: a quarter of the model's timeout for workloads.
 const LARGE_PULL: Seconds = 75;
 /// The exit code of a broken container.
@@ -30,13 +30,25 @@ pub(super) const CRASHED: i32 = 1;
 impl World {
     /// Returns what the bad image does to this replica on this node.
     pub(crate) fn harm_on(&self, replica: Replica, node: &str) -> Option<Harm> {
+        let runs_image = |node: &str| {
+            let machine = self.machines.get(node);
+            machine.is_some_and(|machine| machine.booted.image == NEW_IMAGE)
+        };
         self.apps.all[replica.app].harm.filter(|harm| match harm {
             Harm::BadTemplate => replica.revision == 1,
-            Harm::BadControlPlane => self.machines.values().any(|machine| {
-                machine.role == Role::ControlPlane && machine.booted.image == NEW_IMAGE
+            Harm::BadControlPlane | Harm::LateCrashEverywhere => {
+                self.machines.values().any(|machine| {
+                    machine.role == Role::ControlPlane && machine.booted.image == NEW_IMAGE
+                })
+            }
+            Harm::BadDatabase => self.database_of(replica.app).is_some_and(|database| {
+                self.members(database)
+                    .iter()
+                    .any(|member| member.is_active() && runs_image(member.node()))
             }),
+            Harm::NoPull(_) => runs_image(node) && self.needs_pull(replica, node),
             Harm::Crash | Harm::LateCrash | Harm::BrieflyReady | Harm::NoMount | Harm::NoDevice => {
-                self.machines[node].booted.image == NEW_IMAGE
+                runs_image(node)
             }
         })
     }
@@ -53,7 +65,8 @@ impl World {
         self.harm_on(replica, node) != Some(Harm::NoMount)
             && (app.storage != Some(Storage::Attached)
                 || app.pvc_name(replica.ordinal).is_some_and(is_attached)
-                    && self.has_volume_engine(node))
+                    && self.has_volume_engine(node)
+                    && self.has_volume_replica(replica))
     }
 
     /// Probes a container that has been running since the time `since`.
@@ -71,17 +84,19 @@ impl World {
         if harm == Some(Harm::BrieflyReady) && !self.is_due(since + BRIEFLY) {
             return Probe::Ready;
         }
-        if harm == Some(Harm::LateCrash) {
+        let scale = &self.apps.scales[replica.app];
+        let has_outage = replica.ordinal == 0 && !self.is_due(scale.outage_end);
+        if has_outage || scale.crashing_revisions.contains(&replica.revision) {
+            return broken;
+        }
+        if harm.is_some_and(Harm::is_late_crash) {
             return match self.crash_loop(pod) {
                 Some(crash_loop) if !self.is_due(crash_loop.restart) => broken,
                 _ => Probe::Ready,
             };
         }
-        let scale = &self.apps.scales[replica.app];
-        let has_outage = replica.ordinal == 0 && !self.is_due(scale.outage_end);
         let duration = match app.startup {
-            _ if harm.is_some() || has_outage => return broken,
-            _ if scale.broken_revision == Some(replica.revision) => return broken,
+            _ if harm.is_some() => return broken,
             _ if replica.revision > 0 && app.has_broken_update() => return broken,
             Startup::Never => return broken,
             // The initial Pods started long before the scenario, so they need no startup time.
@@ -102,9 +117,11 @@ impl World {
         let Run::Running { since } = pod.run else {
             return None;
         };
-        if self.harm_on(pod.replica?, &pod.node)? != Harm::LateCrash {
-            return None;
-        }
+        let since = match self.harm_on(pod.replica?, &pod.node)? {
+            Harm::LateCrash => since,
+            Harm::LateCrashEverywhere => since.max(*self.apps.images.get(NEW_IMAGE)?),
+            _ => return None,
+        };
         let mut found: Option<CrashLoop> = None;
         let mut start = since;
         let mut backoff = FIRST_BACKOFF;

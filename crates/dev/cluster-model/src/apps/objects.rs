@@ -6,6 +6,7 @@ use crate::machines::CONTROL_PLANE;
 use crate::state::app::{
     App, Feature, Function, Owner, Pdb, PdbLimit, Placement, Replica, Storage, UnhealthyPods,
 };
+use crate::state::pull::app_image;
 use crate::store::Kind;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -32,7 +33,10 @@ pub(super) fn replica_set_name(app: &App, revision: usize) -> String {
 
 fn template(app: &App, ordinal: usize, revision: usize) -> Value {
     let labels = json!({"app": app.name});
-    let mut spec = json!({"containers": [{"name": "app", "image": format!("app:{revision}")}]});
+    let mut spec = json!({"containers": [{"name": "app", "image": app_image(revision)}]});
+    if app.pulls_always {
+        spec["containers"][0]["imagePullPolicy"] = json!("Always");
+    }
     if !app.owner.restarts_containers() {
         spec["restartPolicy"] = json!("Never");
     }

@@ -6,13 +6,16 @@
 //!   restarts, and is not created on a cordoned node (`instance_manager_controller.go`).
 //! - Its PDB is removed once the node is cordoned, no volume is attached there, and each replica
 //!   there has a healthy twin on a schedulable node (`canDeleteInstanceManagerPDB`).
+//!   With the policy `always-allow`, the replicas do not matter.
 //! - While a volume is in use, a PDB keeps one CSI attacher (`kubernetes_pdb_controller.go`).
 //!
 //! Replicas stay on their nodes. Longhorn would rebuild one elsewhere after ten minutes.
 
 use serde_json::{Value, json};
 
-use crate::state::app::{App, Function, Owner, Pdb, PdbLimit, Placement, Storage};
+use crate::state::app::{
+    App, DrainPolicy, Function, Owner, Pdb, PdbLimit, Placement, Replica, Storage,
+};
 use crate::store::Kind;
 use crate::world::World;
 
@@ -93,6 +96,20 @@ impl World {
             .all(|manager| self.home(manager) != node || self.serving_replicas(manager) > 0)
     }
 
+    /// Returns `false` if a drain has stopped all copies of this replica's volume, which only the
+    /// policy `always-allow` permits.
+    pub(crate) fn has_volume_replica(&self, replica: Replica) -> bool {
+        if self.apps.longhorn_policy != DrainPolicy::AlwaysAllow {
+            return true;
+        }
+        let name = self.apps.all[replica.app].pvc_name(replica.ordinal);
+        self.longhorn_volumes()
+            .into_iter()
+            .filter(|(volume, _)| Some(volume) == name.as_ref())
+            .flat_map(|(_, managers)| managers)
+            .any(|manager| self.serving_replicas(manager) > 0)
+    }
+
     fn robustness(&self, volume: &str, managers: &[usize]) -> &'static str {
         if !self.apps.attachments.contains_key(volume) {
             "unknown"
@@ -125,9 +142,10 @@ impl World {
                 .attachments
                 .values()
                 .any(|attached_to| attached_to == node)
-                || volumes
-                    .iter()
-                    .any(|(_, all)| all.contains(&manager) && !all.iter().any(is_safe));
+                || self.apps.longhorn_policy != DrainPolicy::AlwaysAllow
+                    && volumes
+                        .iter()
+                        .any(|(_, all)| all.contains(&manager) && !all.iter().any(is_safe));
             self.serving_replicas(manager) > 0 && (!self.is_cordoned(node) || has_pdb && is_needed)
         };
         let mut protected = self.apps_with(Function::InstanceManager);

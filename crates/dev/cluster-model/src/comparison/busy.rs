@@ -1,300 +1,337 @@
-//! Upgrades a cluster to a good image while [incidents](Incident) happen that the image has not
-//! caused. The upgrade may stop only for a reason that the model can see in its own Pods.
+//! Upgrades a cluster with the default rollback, while [incidents](Incident) happen that the image
+//! has not caused. The run continues until the last incident is over and the cluster is at rest.
+
+mod observer;
 
 use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
 
 use fastrand::Rng;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::incident::{HOURS, Incident};
+pub use self::observer::Cause;
+use self::observer::Observer;
+use super::cluster::{Cluster, Defect};
+use super::incident::{Incident, LONG};
 use super::reference::{self, Verdict};
 use super::upgrade::End;
 use super::{Counterexample, Image};
-use crate::apps::Member;
+use crate::catalog::Entry;
 use crate::run::{Controllers, run_until};
-use crate::scenario::MAIN;
-use crate::state::app::App;
-use crate::state::history::{entries, track};
+use crate::scenario::{MAIN, NEW_IMAGE};
+use crate::state::history::is_terminal;
 use crate::store::{Kind, items, text};
 use crate::time::{FIRST_OPERATION, Seconds};
 use crate::world::World;
 
 /// Time for which a window stays closed once the upgrade waits for it.
 const UNTIL_NEXT_WINDOW: Seconds = 60;
-/// A Pod that has been Pending for this long when the upgrade completes was there to be seen.
-const MIN_PENDING_TIME: Seconds = 15;
-/// The reasons of the stops that compare the cluster, or a node, with its earlier state.
-const DEGRADED: &str = "ClusterDegraded";
-const TAINTED: &str = "NewTaintOrLostDevice";
+/// The interval at which a run looks for its end, which is too slow to do in every second.
+const POLL_INTERVAL: Seconds = 10;
 
-/// Why an upgrade has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// A cluster and its incidents. It is printed and parsed as one line of JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BusyCluster {
+    cluster: Cluster,
+    /// Each incident with its time, in that order.
+    #[serde(default)]
+    incidents: Vec<(Seconds, Incident)>,
+}
+
+/// How the upgrade of a busy cluster has ended.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display,
+)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum BusyEnd {
     /// It has completed.
     Completed,
-    /// A workload has lacked a Ready Pod for a whole timeout.
-    WorkloadDown,
-    /// The same, but the outage has begun during a node's wait, which has timed out first.
-    WorkloadStaysDown,
-    /// An administrator has tainted a node between its reboot and its success.
-    TaintInProgress,
-    /// `kubectl drain` does not get through this cluster either, before or after its users' edits.
-    Blocked,
-    /// The cluster has a documented limit, which stops an upgrade without any incident too.
-    KnownLimit,
-    /// None of these.
-    Unexplained,
+    /// A node has returned from the new image to the previous one.
+    RolledBack,
+    /// It has failed, and all nodes keep their image.
+    Failed,
+    /// It still waits, long after the last incident.
+    Unfinished,
 }
 
-/// The result of one seed.
+/// The result of one upgrade of a busy cluster.
 #[derive(Debug)]
 pub struct BusyRun {
-    /// The reason of the failed node, or else that of the upgrade.
+    /// How it has ended.
+    pub end: BusyEnd,
+    /// The reason of the first failed node, or else that of the upgrade. Empty if it has completed.
     pub reason: String,
+    /// What the model knows about the stop of a good image.
+    pub cause: Option<Cause>,
     /// The last message of the upgrade.
     pub message: String,
-    /// What the model knows about that end.
-    pub end: BusyEnd,
-    /// `true` if the upgrade has continued in a second window.
-    pub spans_windows: bool,
-    /// `true` if a Pod has preempted another one.
-    pub has_preemption: bool,
+    /// The seconds for which it has waited with `ClusterDegraded`.
+    pub waited: u64,
+    /// The nodes that have booted the image.
+    pub reached: Vec<String>,
+    /// The nodes among them that run the previous image again.
+    pub rolled_back: Vec<String>,
+    /// The applications that have fewer working Pods than replicas in the end.
+    pub short: Vec<String>,
+    /// The applications among them that have no working Pod.
+    pub down: Vec<String>,
+    /// The applications among them that have a Pod which the image has broken.
+    pub broken: Vec<String>,
     /// One counterexample for each class of violation.
     pub counterexamples: Vec<Counterexample>,
     /// What happened, each line with its time in seconds.
     pub story: Vec<(u64, String)>,
 }
 
-impl BusyRun {
-    /// Returns `true` if the upgrade has stopped because the cluster, or a node, differs from its
-    /// earlier state. The other stops come from the drain of a node, or from its own workloads.
-    pub fn has_stopped_after_comparison(&self) -> bool {
-        [DEGRADED, TAINTED].contains(&self.reason.as_str())
+impl BusyCluster {
+    /// Returns the cluster and the incidents of this seed. They are the same for both images.
+    pub fn generate(seed: u64) -> Self {
+        let mut rng = Rng::with_seed(!seed);
+        let mut cluster = Cluster::generate(seed);
+        cluster.add_bystanders(&mut rng);
+        let apps = cluster.world(None).apps.all;
+        let mut incidents = cluster.incidents(&apps, &mut rng);
+        if rng.u32(..5) == 0 {
+            incidents.extend(cluster.add_failed_pulls(&apps, &mut rng));
+        }
+        incidents.sort_by_key(|(at, _)| *at);
+        // A node with one of these defects fails by itself, so no incident could hide them.
+        if let Some(Defect::DoesNotBoot | Defect::FailsVerification) = cluster.defect {
+            let mut defects = vec![Defect::BreaksDns, Defect::BreaksCertificates];
+            match cluster.entries[0] {
+                Entry::Deployment(_) | Entry::StatefulSet(_) => defects.extend([
+                    Defect::BreaksFirstEntryEverywhere,
+                    Defect::CrashesFirstEntryLateEverywhere,
+                ]),
+                Entry::WithDatabase { .. } => defects.push(Defect::BreaksDatabaseService),
+                _ => {}
+            }
+            cluster.defect = rng.choice(defects);
+        }
+        Self { cluster, incidents }
+    }
+
+    /// Returns `true` if an incident makes pulls fail.
+    pub fn has_failed_pulls(&self) -> bool {
+        self.incidents
+            .iter()
+            .any(|(_, incident)| incident.fails_pulls())
+    }
+
+    /// Returns `true` if the bad image makes pulls fail.
+    pub fn has_image_that_breaks_pulls(&self) -> bool {
+        self.cluster.defect.and_then(Defect::pull_error).is_some()
+    }
+
+    /// Returns `true` if `kubectl drain` gets through, both before the incidents and after them.
+    pub fn is_drainable(&self) -> bool {
+        self.is_drainable_at(Seconds::MAX)
+    }
+
+    /// Returns `true` if `kubectl drain` gets through, both before the incidents and with the edits
+    /// up to this time. A scale-down can close a PDB for good, and a taint can take the only node
+    /// to which a database could switch over.
+    fn is_drainable_at(&self, time: Seconds) -> bool {
+        let edits: Vec<Incident> = self
+            .incidents
+            .iter()
+            .filter(|(at, incident)| *at <= time && incident.is_edit())
+            .map(|(_, incident)| *incident)
+            .collect();
+        self.cluster.verdict() == Verdict::Completed
+            && (edits.is_empty()
+                || reference::run_after(&self.cluster, &edits).verdict == Verdict::Completed)
+    }
+
+    /// Upgrades the cluster. Only the stop of a good image needs a [`Cause`].
+    pub fn upgrade(&self, image: Image, controllers: Controllers) -> BusyRun {
+        let cluster = &self.cluster;
+        let world = cluster.world(cluster.defect.filter(|_| image == Image::Bad));
+        let mut observer = Observer::new(self, &world);
+        let mut schedule = Schedule::new(self);
+        let mut reached = BTreeSet::new();
+        let world = run_until(world, controllers, &mut |world| {
+            world.request_upgrade_with(cluster, &json!({}));
+            if world.now < FIRST_OPERATION {
+                return false;
+            }
+            schedule.run(world, &mut observer);
+            if world.last_tick == world.now {
+                observer.follow(world);
+                let nodes = world.machines.keys();
+                reached.extend(nodes.filter(|node| world.runs_bad_image(node)).cloned());
+            }
+            world.now.is_multiple_of(POLL_INTERVAL) && schedule.is_over(world)
+        });
+        let mut world = world.lock();
+        let rolled_back: Vec<String> = reached
+            .iter()
+            .filter(|node| world.machines[*node].booted.image != NEW_IMAGE)
+            .cloned()
+            .collect();
+        let end = match world.upgrade_result(cluster).unwrap() {
+            End::Completed => BusyEnd::Completed,
+            _ if !rolled_back.is_empty() => BusyEnd::RolledBack,
+            End::Failed(_) => BusyEnd::Failed,
+            End::Waiting | End::Stuck => BusyEnd::Unfinished,
+        };
+        let stop = (end != BusyEnd::Completed).then(|| observer.stop(&world));
+        let cause = stop
+            .as_ref()
+            .filter(|_| image == Image::Good)
+            .map(|stop| stop.judge(&mut world, self));
+        let short = |is_included: &dyn Fn(usize) -> bool| {
+            (0..world.apps.all.len())
+                .filter(|&app| world.is_damaged(app) && is_included(app))
+                .map(|app| world.apps.all[app].name.clone())
+                .collect()
+        };
+        let current_wait = world.current_wait().map(|(_, since)| world.now - since);
+        BusyRun {
+            end,
+            reason: stop.map_or_default(|stop| stop.reason),
+            cause,
+            message: world.upgrade_message(),
+            waited: world.history.time_waited + current_wait.unwrap_or_default(),
+            reached: reached.into_iter().collect(),
+            rolled_back,
+            short: short(&|_| true),
+            down: short(&|app| !world.has_working_pod(app)),
+            broken: short(&|app| world.has_harmed_pod(app)),
+            counterexamples: Counterexample::all(cluster, image, &world),
+            story: std::mem::take(&mut world.story),
+        }
     }
 }
 
-/// What the model has seen of one application.
-#[derive(Clone, Default)]
-struct Availability {
-    short_since: Option<Seconds>,
-    /// `true` if it has lacked a serving Pod for a whole timeout.
-    was_down: bool,
-    /// `true` if it went down between two windows, which the next window has to accept.
-    is_excused: bool,
-    /// `true` if an incident has hit the application itself.
-    is_hit: bool,
+/// Causes the incidents of a run, and finds its end.
+struct Schedule<'a> {
+    busy: &'a BusyCluster,
+    /// The end of the last incident.
+    calm_from: Seconds,
+    window: Window,
 }
 
-#[derive(Default)]
-struct Observer {
-    apps: Vec<Availability>,
-    /// The nodes that were tainted between their reboot and their success.
-    tainted_in_progress: BTreeSet<String>,
-    /// The incidents so far that have edited the cluster.
-    edits: Vec<Incident>,
-    /// The incident that has closed the window.
-    closing: Option<Incident>,
-    opens_at: Option<Seconds>,
-    spans_windows: bool,
+#[derive(Clone, Copy)]
+enum Window {
+    Open,
+    /// The upgrade is not waiting for the next window yet. This application goes down when it is.
+    Closed(Option<usize>),
+    OpensAt(Seconds),
 }
 
-/// Generates a cluster and its incidents, and upgrades it.
-pub fn busy(seed: u64, controllers: Controllers) -> BusyRun {
-    let mut rng = Rng::with_seed(!seed);
-    let mut cluster = Cluster::generate(seed);
-    cluster.defect = None;
-    cluster.add_bystanders(&mut rng);
-    let world = cluster.world(None);
-    let incidents = cluster.incidents(&world.apps.all, &mut rng);
-    let mut observer = Observer {
-        apps: vec![Availability::default(); world.apps.all.len()],
-        ..Observer::default()
-    };
-    let mut result = None;
-    let world = run_until(world, controllers, &mut |world| {
-        world.request_upgrade(&cluster);
-        for &(at, incident) in &incidents {
+impl<'a> Schedule<'a> {
+    fn new(busy: &'a BusyCluster) -> Self {
+        let ends = busy
+            .incidents
+            .iter()
+            .map(|(at, incident)| at + incident.duration());
+        Self {
+            busy,
+            calm_from: ends.max().unwrap_or_default(),
+            window: Window::Open,
+        }
+    }
+
+    fn run(&mut self, world: &mut World, observer: &mut Observer<'_>) {
+        for &(at, incident) in &self.busy.incidents {
             if at == world.now {
+                if let (Incident::CloseWindow(victim), Window::Open | Window::Closed(_)) =
+                    (incident, self.window)
+                {
+                    self.window = Window::Closed(victim);
+                }
                 observer.note(world, incident);
                 world.cause(incident);
             }
         }
-        observer.follow_window(world);
-        observer.follow_apps(world, &cluster);
-        result = world.upgrade_result(&cluster);
-        result.is_some()
-    });
-    let mut world = world.lock();
-    let reason = match result.unwrap() {
-        End::Failed(_) if world.failed_nodes().is_empty() => upgrade_reason(&world),
-        end => end.name().to_owned(),
-    };
-    let end = observer.judge(&mut world, &cluster, &reason);
-    BusyRun {
-        reason,
-        message: world.upgrade_message(),
-        end,
-        spans_windows: observer.spans_windows,
-        has_preemption: world
-            .story
-            .iter()
-            .any(|(_, line)| line.contains(" preempts ")),
-        counterexamples: Counterexample::all(&cluster, Image::Good, &world),
-        story: std::mem::take(&mut world.story),
-    }
-}
-
-fn upgrade_reason(world: &World) -> String {
-    let upgrade = world.store.get(Kind::NodeOpUpgrade, MAIN).unwrap();
-    items(&upgrade["status"]["conditions"])
-        .iter()
-        .find(|condition| condition["type"] == "Progressing")
-        .map_or("", |condition| text(&condition["reason"]))
-        .to_owned()
-}
-
-/// Returns `true` if a message describes the Pods of this application.
-fn names(message: &str, app: &App) -> bool {
-    message.contains(&format!("/{} (", app.name))
-}
-
-impl Observer {
-    fn note(&mut self, world: &World, incident: Incident) {
-        self.edits.extend(incident.is_edit().then_some(incident));
-        match incident {
-            Incident::Outage(app, _) | Incident::Rollout { app, .. } | Incident::Scale(app, _) => {
-                self.apps[app].is_hit = true;
-            }
-            Incident::Taint(node) => {
-                // The check before the reboot is the last one that sees an earlier taint.
-                let steps = ["AwaitingReboot", "Rebooting", "Verifying", "Soaking"];
-                let node_ops = world.store.list(Kind::NodeOp);
-                if node_ops
-                    .iter()
-                    .flat_map(entries)
-                    .any(|(name, entry)| name == node && steps.contains(&text(&entry["step"])))
-                {
-                    self.tainted_in_progress.insert(node.to_owned());
+        match self.window {
+            Window::Closed(victim)
+                if world.last_tick == world.now && world.upgrade_reason() == "WindowClosed" =>
+            {
+                self.window = Window::OpensAt(world.now + UNTIL_NEXT_WINDOW);
+                if let Some(app) = victim {
+                    observer.note_outage_between_windows(world, app);
+                    world.cause(Incident::Outage(app, LONG));
+                    self.calm_from = self.calm_from.max(world.now + LONG);
                 }
             }
-            Incident::Untaint(_) => {}
-            Incident::CloseWindow(_) => self.closing = Some(incident),
-        }
-    }
-
-    /// Opens the next window some time after the upgrade has begun to wait for it.
-    fn follow_window(&mut self, world: &mut World) {
-        if let Some(Incident::CloseWindow(victim)) = self.closing
-            && self.opens_at.is_none()
-            && upgrade_reason(world) == "WindowClosed"
-        {
-            self.opens_at = Some(world.now + UNTIL_NEXT_WINDOW);
-            if let Some(app) = victim {
-                self.apps[app].is_excused = self.apps[app].short_since.is_none();
-                self.apps[app].is_hit = true;
-                world.cause(Incident::Outage(app, HOURS));
+            Window::OpensAt(at) if at == world.now => {
+                world.log("* the window opens");
+                world.edit_spec(&json!({"maintenanceWindows": null}));
+                self.window = Window::Open;
+                observer.spans_windows = true;
             }
-        }
-        if self.opens_at == Some(world.now) {
-            world.log("* the window opens");
-            world.edit_spec(&json!({"maintenanceWindows": null}));
-            (self.closing, self.opens_at) = (None, None);
-            self.spans_windows = true;
+            _ => {}
         }
     }
 
-    fn follow_apps(&mut self, world: &World, cluster: &Cluster) {
-        if world.now < FIRST_OPERATION {
-            return;
-        }
-        for (index, app) in self.apps.iter_mut().enumerate() {
-            if world.last_tick == world.now {
-                let is_short = world.has_missing_pods(index);
-                track(&mut app.short_since, is_short, world.now);
-            }
-            app.was_down |= app
-                .short_since
-                .is_some_and(|since| world.now - since >= cluster.timeouts.workload);
-        }
-    }
-
-    /// Explains the end of the upgrade, and reports a stop or a success that is wrong.
-    fn judge(&self, world: &mut World, cluster: &Cluster, reason: &str) -> BusyEnd {
-        if reason == End::Completed.name() {
-            self.check_completion(world, cluster);
-            return BusyEnd::Completed;
-        }
-        let message = world.upgrade_message();
-        let is_down = |(app, seen): (&App, &Availability)| {
-            // An application that has lost only its first Pod between two windows may lose more.
-            let is_accepted = seen.is_excused && app.ordinals() == 1;
-            seen.was_down && (reason != DEGRADED || (names(&message, app) && !is_accepted))
+    /// Returns `true` once nothing happens any more. Also reports an upgrade that is stuck.
+    fn is_over(&self, world: &mut World) -> bool {
+        let cluster = &self.busy.cluster;
+        let Some(end) = world.upgrade_result(cluster) else {
+            return false;
         };
-        let fails_check = message.contains("A health check") && !world.is_storage_healthy();
-        let is_inherent = world
-            .failed_nodes()
+        if end == End::Stuck && !world.may_wait_without_deadline() {
+            let message = world.upgrade_message();
+            world.violate("G6 busy-cluster-stuck", message);
+        }
+        if world.now <= self.calm_from {
+            return false;
+        }
+        // A kubelet's back-off and the start of a Pod come after the end of an incident.
+        let has_settled = world.now > self.calm_from + cluster.timeouts.total();
+        if matches!(end, End::Waiting | End::Stuck) {
+            return has_settled;
+        }
+        let is_idle = world
+            .store
+            .list(Kind::NodeOp)
             .iter()
-            .all(|(node, reason)| reason != TAINTED || self.tainted_in_progress.contains(node));
-        let end = match reason {
-            TAINTED if is_inherent => BusyEnd::TaintInProgress,
-            TAINTED => BusyEnd::Unexplained,
-            _ if fails_check || world.apps.all.iter().zip(&self.apps).any(is_down) => {
-                BusyEnd::WorkloadDown
-            }
-            DEGRADED => BusyEnd::Unexplained,
-            _ if self.is_blocked(cluster) => BusyEnd::Blocked,
-            _ if world.limitation_blocking_progress().is_some() => BusyEnd::KnownLimit,
-            "WorkloadsNotReady" if self.stays_down(world, cluster) => BusyEnd::WorkloadStaysDown,
-            _ => BusyEnd::Unexplained,
-        };
-        if end == BusyEnd::Unexplained {
-            world.violate(format!("G6 busy-cluster-{reason}"), message);
-        }
-        end
+            .all(|node_op| is_terminal(&node_op["status"]));
+        let is_whole = world.apps_with_missing_pods().is_empty();
+        // A rollback can wait for a window that never opens again.
+        let is_given_up = world.now > world.history.last_progress + 2 * cluster.timeouts.total();
+        (is_whole || has_settled) && (is_idle || is_given_up) && world.is_morning(cluster)
+    }
+}
+
+impl World {
+    fn has_working_pod(&self, app: usize) -> bool {
+        self.members(app).iter().any(|member| self.works(member))
     }
 
-    /// Returns `true` if `kubectl drain` does not get through. A scale-down can close a PDB for
-    /// good, and a taint can take the only node to which a database could switch over.
-    fn is_blocked(&self, cluster: &Cluster) -> bool {
-        cluster.verdict() != Verdict::Completed
-            || reference::run_after(cluster, &self.edits).verdict != Verdict::Completed
-    }
-
-    /// Lets the time pass, and returns `true` if the workload that has failed a node lacks a Pod
-    /// for a whole timeout after all. The workloads of a node share one timer (G9).
-    fn stays_down(&self, world: &mut World, cluster: &Cluster) -> bool {
-        let message = world.upgrade_message();
-        let named = self.apps.iter().enumerate().find_map(|(index, seen)| {
-            names(&message, &world.apps.all[index]).then_some((index, seen.short_since?))
-        });
-        named.is_some_and(|(index, since)| {
-            let end = since + cluster.timeouts.workload;
-            world.wait_until(|world| world.now >= end || !world.has_missing_pods(index));
-            world.has_missing_pods(index)
+    fn has_harmed_pod(&self, app: usize) -> bool {
+        self.members(app).iter().any(|member| {
+            (member.is_active() || self.crashed_at(member).is_some()) && self.is_harmed(member)
         })
     }
 
-    /// Checks that the upgrade has left no Pod without a node, as after a preemption. A cordon
-    /// explains such a Pod, and a second window accepts what has happened while a node was away.
-    fn check_completion(&self, world: &mut World, cluster: &Cluster) {
-        if cluster.cordoned.is_some() || self.spans_windows {
-            return;
-        }
-        let pending = self.apps.iter().enumerate().find(|(index, seen)| {
-            let app = &world.apps.all[*index];
-            let has_own_template = app.change.is_none() && app.update.is_none() && !seen.is_hit;
-            let is_pending = |member: &Member| {
-                member.node().is_empty()
-                    && world.pods[member.pod.name()].created + MIN_PENDING_TIME <= world.now
-            };
-            has_own_template
-                && seen.short_since.is_some()
-                && world.members(*index).iter().any(is_pending)
-        });
-        if let Some((index, _)) = pending {
-            let explanation = format!("{} has a Pod without a node", world.apps.all[index].name);
-            world.violate("G9 completed-with-pending-pod", explanation);
-        }
+    /// Returns the reason of the upgrade's condition `Progressing`.
+    fn upgrade_reason(&self) -> String {
+        let upgrade = self.store.get(Kind::NodeOpUpgrade, MAIN).unwrap();
+        items(&upgrade["status"]["conditions"])
+            .iter()
+            .find(|condition| condition["type"] == "Progressing")
+            .map_or("", |condition| text(&condition["reason"]))
+            .to_owned()
+    }
+}
+
+impl fmt::Display for BusyCluster {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&serde_json::to_string(self).unwrap())
+    }
+}
+
+impl FromStr for BusyCluster {
+    type Err = serde_json::Error;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        serde_json::from_str(text)
     }
 }

@@ -10,9 +10,12 @@ use super::remedy::KnownLimitation;
 use crate::catalog::{Entry, is_default};
 use crate::scenario::{NAMESPACE, Operation, Scenario, Shape};
 use crate::setting::Setting;
-use crate::state::app::{App, BrokenPods, Function, Harm, Placement, Shutdown, Storage};
+use crate::state::app::{
+    App, BrokenPods, DrainPolicy, Function, Harm, Placement, Shutdown, Storage,
+};
 use crate::state::faults::RequestFault;
 use crate::state::machine::Role;
+use crate::state::pull::PullError;
 use crate::store::Kind;
 use crate::time::Seconds;
 use crate::world::{Actor, World};
@@ -53,6 +56,8 @@ pub struct Cluster {
     /// Time that Longhorn and Ceph need after a restart, if they are slow.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) storage_recovery: Option<Seconds>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) longhorn_policy: DrainPolicy,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) timeouts: Timeouts,
     /// A fault that occurs once in each upgrade.
@@ -146,9 +151,26 @@ pub(super) enum Defect {
     StartsNoPod,
     /// Services are not routed, so Pods that need the API server crash.
     CutsOffApi,
+    /// The node cannot resolve the names of registries. Only busy clusters get this defect and the
+    /// following ones.
+    BreaksDns,
+    /// The image lacks the certificate authority of the registries.
+    BreaksCertificates,
+    /// Like `CrashesFirstEntryLate`, on every node while a control-plane node runs the image.
+    CrashesFirstEntryLateEverywhere,
+    /// The database of the first entry stays Ready on the image, but its clients cannot reach it.
+    BreaksDatabaseService,
 }
 
 impl Defect {
+    pub(super) fn pull_error(self) -> Option<PullError> {
+        match self {
+            Self::BreaksDns => Some(PullError::Dns),
+            Self::BreaksCertificates => Some(PullError::Certificate),
+            _ => None,
+        }
+    }
+
     fn harm(self, entry: usize, app: &App) -> Option<Harm> {
         let has_network_volume = matches!(app.storage, Some(Storage::Nfs | Storage::Attached));
         match self {
@@ -164,7 +186,11 @@ impl Defect {
                 Some(Harm::Crash)
             }
             Self::CutsOffApi if app.function.needs_api_server() => Some(Harm::Crash),
-            _ => None,
+            Self::CrashesFirstEntryLateEverywhere if entry == 0 => Some(Harm::LateCrashEverywhere),
+            Self::BreaksDatabaseService if entry == 0 && app.function == Function::Client => {
+                Some(Harm::BadDatabase)
+            }
+            _ => self.pull_error().map(Harm::NoPull),
         }
     }
 }
@@ -209,6 +235,7 @@ impl Cluster {
         world.apps.shutdown = self.shutdown;
         world.apps.boot_clock_error = self.boot_clock_error;
         world.apps.storage_recovery = self.storage_recovery.unwrap_or(STORAGE_RECOVERY);
+        world.apps.longhorn_policy = self.longhorn_policy;
         world.apps.broken_pods = self.broken_pods;
         world.apps.exempt_namespace = self
             .remedies

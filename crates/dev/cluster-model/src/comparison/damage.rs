@@ -10,7 +10,7 @@ impl World {
     /// replicas anyway.
     pub(super) fn broken_members(&self, app: usize) -> Vec<Member> {
         // A Pod that crashes late works at times. `check_no_crash_loop` covers it.
-        let is_harmless = matches!(self.apps.all[app].harm, None | Some(Harm::LateCrash));
+        let is_harmless = self.apps.all[app].harm.is_none_or(Harm::is_late_crash);
         if is_harmless || !self.has_missing_pods(app) {
             return Vec::new();
         }
@@ -21,7 +21,7 @@ impl World {
         members
     }
 
-    fn is_harmed(&self, member: &Member) -> bool {
+    pub(super) fn is_harmed(&self, member: &Member) -> bool {
         match member.node() {
             "" => self.machines.keys().any(|node| {
                 self.harm_on(member.replica, node) == Some(Harm::NoDevice)

@@ -5,7 +5,7 @@ use fastrand::Rng;
 use super::cluster::{Cluster, Defect, Fix, Timeouts};
 use crate::catalog::{Entry, Pods};
 use crate::state::app::{
-    BrokenPods, Change, PdbLimit, Placement, Shutdown, Startup, Storage, Update,
+    BrokenPods, Change, DrainPolicy, PdbLimit, Placement, Shutdown, Startup, Storage, Update,
 };
 use crate::state::faults::{Loss, RequestFault};
 
@@ -47,6 +47,7 @@ impl Cluster {
             health_checks: has_storage && !random.one_in(3),
             boot_clock_error: 0,
             storage_recovery: (has_storage && random.is_slow).then_some(120),
+            longhorn_policy: DrainPolicy::default(),
             timeouts: if random.is_slow {
                 Timeouts::default().doubled()
             } else {

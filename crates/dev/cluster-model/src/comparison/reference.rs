@@ -9,7 +9,7 @@ use super::incident::Incident;
 use crate::machines::is_ready;
 use crate::scenario::NEW_IMAGE;
 use crate::state::machine::Power;
-use crate::store::Kind;
+use crate::store::{Kind, Object};
 use crate::time::{FIRST_OPERATION, Seconds};
 use crate::world::{Actor, World};
 
@@ -66,7 +66,7 @@ pub(super) fn run_after(cluster: &Cluster, incidents: &[Incident]) -> Reference 
 
 impl World {
     /// Advances the time until `holds` returns `true`. Returns `false` on a timeout.
-    pub(super) fn wait_until(&mut self, mut holds: impl FnMut(&mut Self) -> bool) -> bool {
+    fn wait_until(&mut self, mut holds: impl FnMut(&mut Self) -> bool) -> bool {
         (0..MAX_WAIT).any(|_| {
             self.tick();
             let holds = self.api_up_since.is_some() && holds(self);
@@ -96,11 +96,16 @@ impl World {
         }
     }
 
+    pub(super) fn pods_to_drain(&self, node: &str) -> Vec<Object> {
+        let mut pods = self.store.list(Kind::Pod);
+        pods.retain(|pod| pod["spec"]["nodeName"] == node && pod.owner()["kind"] != "DaemonSet");
+        pods
+    }
+
     /// Lists the Pods once, evicts them all at the same time, and waits until they are gone.
     fn kubectl_drain(&mut self, node: &str) -> bool {
         let started = self.now;
-        let mut left = self.store.list(Kind::Pod);
-        left.retain(|pod| pod["spec"]["nodeName"] == node && pod.owner()["kind"] != "DaemonSet");
+        let mut left = self.pods_to_drain(node);
         self.wait_until(|world| {
             left = left
                 .iter()

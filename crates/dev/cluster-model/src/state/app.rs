@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::state::pull::PullError;
 use crate::time::Seconds;
 
 /// The API version and kind of a custom resource.
@@ -184,6 +185,14 @@ pub(crate) enum BrokenPods {
     Fail,
 }
 
+/// Longhorn's `node-drain-policy`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum DrainPolicy {
+    #[default]
+    BlockIfContainsLastReplica,
+    AlwaysAllow,
+}
+
 /// The eviction of a serving Pod.
 #[derive(Clone, Debug)]
 pub(crate) struct Eviction {
@@ -197,6 +206,7 @@ pub(crate) struct Eviction {
 }
 
 #[derive(Clone, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct App {
     pub(crate) name: String,
     pub(crate) namespace: &'static str,
@@ -213,6 +223,8 @@ pub(crate) struct App {
     pub(crate) startup: Startup,
     /// Whether a node that has not run the application needs minutes to pull its image.
     pub(crate) has_large_image: bool,
+    /// Whether it has `imagePullPolicy: Always`.
+    pub(crate) pulls_always: bool,
     pub(crate) change: Option<Change>,
     /// Time from the first boot of an image until `change` happens.
     pub(crate) change_delay: Seconds,
@@ -242,6 +254,19 @@ pub(crate) enum Harm {
     BadTemplate,
     /// They crash on every node while a control-plane node runs the image.
     BadControlPlane,
+    /// They behave as with `LateCrash` on every node while a control-plane node runs the image.
+    LateCrashEverywhere,
+    /// They crash on every node while a Pod of their database runs on the image, and stays Ready.
+    BadDatabase,
+    /// A node that runs the image cannot pull theirs.
+    NoPull(PullError),
+}
+
+impl Harm {
+    /// Returns `true` if the Pods work between their crashes.
+    pub(crate) fn is_late_crash(self) -> bool {
+        matches!(self, Self::LateCrash | Self::LateCrashEverywhere)
+    }
 }
 
 impl App {
@@ -335,8 +360,12 @@ pub(crate) struct Scale {
     pub(crate) loss: Option<Loss>,
     /// Until when the replicas with the ordinal 0 crash, for a reason outside the cluster.
     pub(crate) outage_end: Seconds,
-    /// The revision of a rollout whose Pods crash.
-    pub(crate) broken_revision: Option<usize>,
+    /// The revisions whose Pods crash.
+    pub(crate) crashing_revisions: Vec<usize>,
+    /// The revisions whose image does not exist.
+    pub(crate) wrong_tags: Vec<usize>,
+    /// Until when the registry lacks the application's image.
+    pub(crate) image_missing_until: Seconds,
     /// The ordinal of a database's primary.
     pub(crate) primary: usize,
     /// The ordinal of the previous primary, and the time at which it is back as a replica.
@@ -375,12 +404,17 @@ pub(crate) struct Apps {
     pub(crate) attachments: BTreeMap<String, String>,
     /// When the pull of a large image ends, by node and application.
     pub(crate) pulls: BTreeMap<(String, usize), Seconds>,
+    /// The images that nodes have, each as its application, its revision and the node.
+    pub(crate) pulled: BTreeSet<(usize, usize, String)>,
+    /// Until when the registry of the applications rejects pulls.
+    pub(crate) rate_limit_end: Seconds,
     /// The number of large Pods that fit on a node.
     pub(crate) capacity: usize,
     /// The nodes on which an administrator has put a taint.
     pub(crate) tainted_by_hand: BTreeSet<String>,
     /// The number of replicas of each Longhorn volume, if the cluster has Longhorn.
     pub(crate) longhorn_copies: Option<usize>,
+    pub(crate) longhorn_policy: DrainPolicy,
     /// The node on which Rook currently allows OSDs to be down.
     pub(crate) draining_host: Option<&'static str>,
     /// Time from the start of a storage daemon until its data has caught up.

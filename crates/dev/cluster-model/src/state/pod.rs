@@ -4,6 +4,7 @@ use api_types::names::{AGENT_CONTAINER, CONTAINER_NAME, WATCHDOG_CONTAINER};
 use serde_json::{Value, json};
 
 use crate::state::app::Replica;
+use crate::state::pull::FailedPull;
 use crate::time::{Seconds, local_timestamp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +43,9 @@ pub(crate) enum Run {
     Pending {
         since: Seconds,
     },
+    /// A Pod of an operation cannot get its image.
     PullFailing,
+    AppPullFailing(FailedPull),
     /// The container runtime of the node does not work.
     StartFailing,
     /// The init container of the watchdog is waiting.
@@ -149,6 +152,9 @@ impl PodState {
         let (phase, state) = match &self.run {
             Run::Pending { .. } => ("Pending", waiting("ContainerCreating")),
             Run::PullFailing => ("Pending", waiting("ImagePullBackOff")),
+            // A Pod that has run before stays in the `Running` phase.
+            Run::AppPullFailing(failed) if self.restarts > 0 => ("Running", failed.state()),
+            Run::AppPullFailing(failed) => ("Pending", failed.state()),
             Run::StartFailing => ("Pending", waiting("CreateContainerError")),
             Run::Initializing => {
                 return json!({

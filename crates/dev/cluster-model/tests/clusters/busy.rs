@@ -1,112 +1,164 @@
-//! Upgrades generated clusters to a good image among outages, rollouts, scaling, preemption, taints
-//! and closing windows.
+//! Upgrades generated clusters to a good image among outages, rollouts, scaling, preemption,
+//! taints, failed pulls and closing windows.
 
 use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 
-use cluster_model::{BusyEnd, BusyRun, busy, in_parallel};
+use cluster_model::{BusyCluster, BusyRun, Cause, Image, in_parallel};
 
 use crate::controllers::controllers;
 use crate::environment::{number, variable};
-use crate::exception::Exceptions;
+use crate::exception::{Exceptions, lines};
 
 /// Number of generated clusters, unless `MODEL_CLUSTERS` sets it.
 const SAMPLE: u64 = 40;
 const EXCEPTIONS: &str = include_str!("busy-exceptions.txt");
 
-fn run(seed: u64) -> BusyRun {
-    let mut run = busy(seed, controllers);
+/// Returns the seeds that `MODEL_SEEDS` lists, or else a range of them.
+pub(crate) fn seeds(default_count: u64) -> Vec<u64> {
+    if let Some(list) = variable("SEEDS") {
+        return list.split(',').map(|seed| seed.parse().unwrap()).collect();
+    }
+    let first = number("SEED").unwrap_or(0);
+    (first..first + number("CLUSTERS").unwrap_or(default_count)).collect()
+}
+
+/// Returns the images that `MODEL_IMAGE` chooses.
+pub(crate) fn images(default: &[Image]) -> Vec<Image> {
+    match variable("IMAGE").as_deref() {
+        None => default.to_vec(),
+        Some("good") => vec![Image::Good],
+        Some("bad") => vec![Image::Bad],
+        Some(other) => panic!("MODEL_IMAGE is good or bad, not {other}"),
+    }
+}
+
+pub(crate) fn story(cluster: &BusyCluster, run: &BusyRun) -> String {
+    let events = run
+        .story
+        .iter()
+        .map(|(at, line)| format!("{at:>6} s  {line}"));
+    let mut lines = vec![format!("MODEL_BUSY='{cluster}'")];
+    lines.extend(events);
+    lines.join("\n")
+}
+
+/// Upgrades a cluster, and prints the story if that is requested.
+pub(crate) fn upgrade(name: &str, cluster: &BusyCluster, image: Image) -> BusyRun {
+    let mut run = cluster.upgrade(image, controllers);
+    if variable("STORY").is_some() {
+        println!("busy {name}, {image} image:\n{}", story(cluster, &run));
+    }
+    run.story = Vec::new();
+    run
+}
+
+fn run(name: &str, cluster: &BusyCluster, image: Image) -> BusyRun {
+    let run = upgrade(name, cluster, image);
     if variable("LINES").is_some() {
         let BusyRun {
-            reason,
             end,
+            reason,
+            cause,
+            reached,
+            short,
             message,
             ..
         } = &run;
-        println!("busy seed {seed}: {reason} {end:?}: {message}");
-    }
-    let story = std::mem::take(&mut run.story);
-    if variable("STORY").is_some() {
-        for (at, line) in story {
-            println!("{at:>6} s  {line}");
-        }
+        println!("busy {name}: {end} {reason} {cause:?} {reached:?} short={short:?}: {message}");
     }
     for found in &run.counterexamples {
-        println!("{} (busy seed {seed})", found.explanation());
+        println!("{} (busy {name})", found.explanation());
     }
     run
 }
 
 fn print_figures(runs: &[&BusyRun]) {
-    let count = |holds: &dyn Fn(&BusyRun) -> bool| runs.iter().filter(|run| holds(run)).count();
-    println!(
-        "{} busy clusters, {} with a second window and {} with a preemption:",
-        runs.len(),
-        count(&|run| run.spans_windows),
-        count(&|run| run.has_preemption),
-    );
-    let mut ends = BTreeMap::<(BusyEnd, &str), usize>::new();
+    println!("{} busy clusters:", runs.len());
+    let mut ends = BTreeMap::<_, usize>::new();
     for run in runs {
-        *ends.entry((run.end, &run.reason)).or_default() += 1;
+        *ends.entry((run.cause, run.end, &run.reason)).or_default() += 1;
     }
-    for ((end, reason), count) in ends {
-        println!("{count:>6}  {end:?}: {reason}");
+    for ((cause, end, reason), count) in ends {
+        let cause = cause.map_or_default(|cause| format!(": {reason}, {cause:?}"));
+        println!("{count:>6}  {end}{cause}");
     }
-    let compared = |end| count(&|run| run.has_stopped_after_comparison() && run.end == end);
-    println!(
-        "A comparison with the earlier state stops {}: {} for a workload that was down for a whole \
-         timeout, {} for a taint on the node in progress, and {} without such a cause.",
-        count(&BusyRun::has_stopped_after_comparison),
-        compared(BusyEnd::WorkloadDown),
-        compared(BusyEnd::TaintInProgress),
-        compared(BusyEnd::Unexplained),
-    );
-    println!(
-        "{} fail a check.",
-        count(&|run| !run.counterexamples.is_empty())
-    );
+    let failing = runs.iter().filter(|run| !run.counterexamples.is_empty());
+    println!("{} fail a check.", failing.count());
 }
 
-/// The outage begins seven seconds into the wait for the replacements, and lasts for hours.
+fn run_seed(seed: u64) -> BusyRun {
+    BusyCluster::generate(seed).upgrade(Image::Good, controllers)
+}
+
+/// The outage begins seven seconds into the wait for the replacements, and outlasts it.
 #[test]
 fn outage_during_wait_explains_stop() {
-    let ends = in_parallel(&[1077], |&seed| busy(seed, controllers).end);
-    assert_eq!(ends, [BusyEnd::WorkloadStaysDown]);
+    assert_eq!(run_seed(1077).cause, Some(Cause::WorkloadStaysDown));
 }
 
 /// Two workers have one replica each, and an administrator has tainted one of them.
 #[test]
 fn taint_does_not_lift_pdb() {
-    let runs = in_parallel(&[161_901_323], |&seed| busy(seed, controllers));
-    let found = runs.iter().flat_map(|run| &run.counterexamples);
-    assert_eq!(found.map(ToString::to_string).collect::<String>(), "");
+    let found = run_seed(161_901_323).counterexamples;
+    assert_eq!(
+        found.iter().map(ToString::to_string).collect::<String>(),
+        ""
+    );
+}
+
+/// Returns the clusters of a run, each with its name.
+fn cases(is_fixed: bool, exceptions: &Exceptions) -> Vec<(String, BusyCluster)> {
+    if let Some(text) = variable("BUSY") {
+        return lines(&text)
+            .map(|(number, json)| (format!("line {number}"), json.parse().unwrap()))
+            .collect();
+    }
+    let mut seeds = seeds(SAMPLE);
+    if is_fixed {
+        seeds.extend(exceptions.cases().map(|seed| seed.parse::<u64>().unwrap()));
+    }
+    seeds
+        .into_iter()
+        .map(|seed| (seed.to_string(), BusyCluster::generate(seed)))
+        .collect()
 }
 
 #[test]
 fn busy_cluster_stops_only_for_real_damage() {
-    let first = number("SEED").unwrap_or(0);
-    let seeds: Vec<u64> = (first..first + number("CLUSTERS").unwrap_or(SAMPLE)).collect();
+    let is_fixed = ["BUSY", "CLUSTERS", "IMAGE", "SEED", "SEEDS"]
+        .iter()
+        .all(|name| variable(name).is_none());
+    let exceptions = Exceptions::parse(EXCEPTIONS);
+    let cases = cases(is_fixed, &exceptions);
+    let image = images(&[Image::Good])[0];
     // A panic in one cluster must not cost the results of a long run.
-    let runs = in_parallel(&seeds, |&seed| catch_unwind(|| run(seed)).ok());
+    let runs = in_parallel(&cases, |(name, cluster)| {
+        catch_unwind(|| run(name, cluster, image)).ok()
+    });
     print_figures(&runs.iter().flatten().collect::<Vec<_>>());
 
-    let exceptions = Exceptions::parse(EXCEPTIONS);
-    let mut panics = Vec::new();
+    let mut report = Vec::new();
     let mut stories = BTreeMap::new();
-    for (seed, run) in seeds.iter().zip(&runs) {
+    let mut found = Vec::new();
+    for ((name, _), run) in cases.iter().zip(&runs) {
         let Some(run) = run else {
-            panics.push(format!("busy seed {seed} has panicked"));
+            report.push(format!("busy {name} has panicked"));
             continue;
         };
-        for found in &run.counterexamples {
-            if !exceptions.excuses(&found.class, &seed.to_string()) {
-                let key = (&found.class, variable("NO_SHRINK").map(|_| seed));
+        for violation in &run.counterexamples {
+            found.push((violation.class.as_str(), name.clone()));
+            if !exceptions.excuses(&violation.class, name) {
+                let key = (&violation.class, variable("NO_SHRINK").map(|_| name));
                 stories
                     .entry(key)
-                    .or_insert_with(|| format!("busy seed {seed}: {found}"));
+                    .or_insert_with(|| format!("busy {name}: {violation}"));
             }
         }
     }
-    let report: Vec<String> = stories.into_values().chain(panics).collect();
+    report.extend(stories.into_values());
+    if is_fixed {
+        report.extend(exceptions.outdated(&found));
+    }
     assert!(report.is_empty(), "\n{}", report.join("\n"));
 }

@@ -5,6 +5,7 @@
 mod busy;
 #[path = "../guarantees/controllers.rs"]
 mod controllers;
+mod endings;
 #[path = "../guarantees/environment.rs"]
 mod environment;
 #[path = "../guarantees/exception.rs"]
