@@ -12,6 +12,7 @@ mod environment;
 mod exception;
 mod figures;
 mod mornings;
+mod situations;
 mod tolerance;
 mod unattended;
 
