@@ -5,12 +5,14 @@
 mod busy;
 #[path = "../guarantees/controllers.rs"]
 mod controllers;
+mod endings;
 #[path = "../guarantees/environment.rs"]
 mod environment;
 #[path = "../guarantees/exception.rs"]
 mod exception;
 mod figures;
 mod mornings;
+mod situations;
 mod tolerance;
 mod unattended;
 
