@@ -35,6 +35,7 @@ use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_PENDING_VERIFICATIO
 use serde_json::Value;
 
 pub(crate) use self::requests::RESTORED;
+pub(crate) use self::waits::MAX_WAIT;
 use crate::commands::{is_rollback, upgrade_options, writes_recovery};
 use crate::jobs;
 use crate::machines::{claimant, is_cordoned, is_ready};

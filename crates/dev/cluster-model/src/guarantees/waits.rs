@@ -10,7 +10,7 @@ use crate::time::Seconds;
 use crate::world::World;
 
 /// The longest time for which an operation may wait for a degraded cluster.
-const MAX_WAIT: Seconds = 12 * 3600;
+pub(crate) const MAX_WAIT: Seconds = 12 * 3600;
 /// Time in which a waiting operation has released its nodes, even if it has to retry a request.
 const RELEASE_TIME: Seconds = 100;
 /// Time in which an operation continues once the cluster is whole. The workloads have to stay so

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 
-use cluster_model::{BusyCluster, BusyRun, Cause, Image, in_parallel};
+use cluster_model::{BusyCluster, BusyEnd, BusyRun, Cause, Image, in_parallel};
 
 use crate::controllers::controllers;
 use crate::environment::{number, variable};
@@ -95,6 +95,12 @@ fn run_seed(seed: u64) -> BusyRun {
 #[test]
 fn outage_during_wait_explains_stop() {
     assert_eq!(run_seed(1077).cause, Some(Cause::WorkloadStaysDown));
+}
+
+/// A workload has two outages three seconds apart, which together outlast the timeout.
+#[test]
+fn upgrade_outlasts_two_outages() {
+    assert_eq!(run_seed(162_101_916).end, BusyEnd::Completed);
 }
 
 /// Two workers have one replica each, and an administrator has tainted one of them.

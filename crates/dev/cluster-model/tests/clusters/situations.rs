@@ -58,8 +58,19 @@ mod outages {
     use super::*;
 
     #[test]
-    fn unrelated_outage_stops_upgrade() {
+    fn upgrade_continues_after_outage() {
         let run = play(&on_last_server(), &json!([[80, {"Outage": [0, 900]}]]));
+        assert_eq!(run.end, BusyEnd::Completed);
+        assert!(run.waited > 0);
+    }
+
+    #[test]
+    fn wait_fails_after_twelve_hours() {
+        let run = play(
+            &on_last_server(),
+            &json!([[80, {"Outage": [0, 13 * 3600]}]]),
+        );
+        assert!(run.waited.abs_diff(12 * 3600) < 600, "{}", run.waited);
         assert_eq!(run.end, BusyEnd::Failed);
         assert_eq!(run.reason, "ClusterDegraded");
         assert_eq!(run.reached, ["cp1"]);
@@ -82,15 +93,15 @@ mod pulls {
         let agent = json!({"DaemonSet": {"hosts": [0], "pulls_always": true}});
         let cluster = json!({"control_plane": 1, "entries": [agent]});
         let run = play(&cluster, &rate_limit());
-        assert_eq!(run.rolled_back, ["cp1"]);
-        assert_eq!(run.short, [""; 0]);
+        assert_eq!(run.end, BusyEnd::Completed);
+        assert!(run.waited > 0);
     }
 
     #[test]
     fn rate_limit_hits_evicted_replica() {
         let run = play(&two_replicas_on_second_worker(), &rate_limit());
-        assert_eq!(run.rolled_back, ["w1"]);
-        assert_eq!(run.short, [""; 0]);
+        assert_eq!(run.end, BusyEnd::Completed);
+        assert!(run.waited > 0);
     }
 
     #[test]
@@ -137,6 +148,7 @@ mod hidden_defects {
     fn crash_loop_follows_outage() {
         let cluster = with_defect(on_last_server(), "CrashesFirstEntryLateEverywhere");
         let run = play(&cluster, &json!([[80, {"Outage": [0, 900]}]]));
+        assert!(run.waited > 0);
         assert_eq!(run.reached, ["cp1"]);
     }
 
@@ -148,6 +160,7 @@ mod hidden_defects {
             "CrashesFirstEntryLate",
         );
         let run = play(&cluster, &json!([[62, {"RateLimit": 1500}]]));
+        assert!(run.waited > 0);
         assert_eq!(run.reached, ["cp1"]);
         assert_eq!(run.rolled_back, ["cp1"]);
         assert_eq!(run.short, [""; 0]);
@@ -169,6 +182,8 @@ mod hidden_defects {
             json!([[1000, {"BootPrevious": 0}]]),
         ] {
             let run = play(&cluster, &actions);
+            assert!(run.waited > 0, "{actions}");
+            assert_ne!(run.end, BusyEnd::Unfinished, "{actions}");
             assert_eq!(run.reached, ["cp1"], "{actions}");
             assert_eq!(run.reason, "ClusterDegraded", "{actions}");
             assert_eq!(run.short, [""; 0], "{actions}");
@@ -177,16 +192,12 @@ mod hidden_defects {
 }
 
 /// The drain of the second worker withholds what a Pod on the first one needs in order to start.
-/// These are the limits under "Availability of your applications" in docs/guarantees.md.
 mod own_drain {
     use super::*;
 
     fn check(cluster: &Value) {
-        let run = upgrade(cluster, &json!([]));
-        let mut others = violations(&run);
-        others.retain(|class| *class != "G6 busy-cluster-WorkloadsNotReady");
-        assert_eq!(others, [""; 0]);
-        assert_eq!(run.rolled_back, ["w1"]);
+        let run = play(cluster, &json!([]));
+        assert_eq!(run.end, BusyEnd::Completed);
         assert_eq!(run.short, [""; 0]);
     }
 

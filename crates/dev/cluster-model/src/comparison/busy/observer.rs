@@ -6,12 +6,14 @@
 //! - The workload is the one that the status names, or one for which the drain has to wait.
 //! - It lacks a Pod for a whole timeout, and has not recovered before the stop.
 //! - An incident has hit it. Damage that the operator has caused by itself excuses nothing.
+//! - With `ClusterDegraded`, the upgrade has waited for it until the deadline.
 
 use std::collections::BTreeSet;
 
 use super::BusyCluster;
 use crate::apps::Member;
 use crate::comparison::incident::{Incident, LONG, Template};
+use crate::guarantees::MAX_WAIT;
 use crate::scenario::MAIN;
 use crate::state::app::{App, Function};
 use crate::state::history::{entries, has_failed, track};
@@ -257,10 +259,11 @@ impl<'a> Observer<'a> {
             })
             .collect();
         let outage = |app: usize| self.outage(world, app, reason);
+        let has_waited = world.history.time_waited + self.busy.cluster.timeouts.total() >= MAX_WAIT;
         let incident = if reason == TAINTED {
             node.is_some_and(|node| self.tainted_in_progress.contains(node))
                 .then_some(Cause::TaintInProgress)
-        } else if is_for_workload {
+        } else if is_for_workload && (reason != DEGRADED || has_waited) {
             suspects
                 .iter()
                 .filter(|&&app| self.hit_until(world, app).is_some())
