@@ -25,6 +25,7 @@ mod rollbacks;
 mod true_success;
 mod unverified;
 mod upgrade_limits;
+mod waits;
 mod workloads;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ use api_types::names::{ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_PENDING_VERIFICATIO
 use serde_json::Value;
 
 pub(crate) use self::requests::RESTORED;
+pub(crate) use self::waits::MAX_WAIT;
 use crate::commands::{is_rollback, upgrade_options, writes_recovery};
 use crate::jobs;
 use crate::machines::{claimant, is_cordoned, is_ready};
@@ -223,6 +225,7 @@ impl World {
 
     fn operation_changed(&mut self, before: Option<&Object>, after: &Object) {
         self.record_operation(before, after);
+        self.note_wait(after);
         let uid = after.uid();
         for (node, entry) in entries(after) {
             let old = before.map_or(&Value::Null, |before| {
@@ -322,6 +325,7 @@ impl World {
                 image_id: None,
                 paused_since: None,
                 window_closed_since: None,
+                waiting_since: None,
                 work: BTreeMap::new(),
             });
         let drains = |object: &Object| object["spec"]["drainOptions"]["enabled"] == true;
