@@ -19,7 +19,7 @@ use std::sync::Arc;
 use api_types::NodeExt as _;
 use api_types::nodeop::{NodeReason, NodeStatus, NodeStep, Recheck, ResolvedImage};
 use k8s_openapi::api::core::v1::Node;
-use operator_runtime::api::{ApiError, Result};
+use operator_runtime::api::{ApiError, ErrorKind, Result};
 use parking_lot::Mutex;
 
 use crate::annotations::claims;
@@ -284,18 +284,21 @@ async fn run_step(
     }
 }
 
-/// Turns the error of a request into a wait with a deadline, if the request was rejected, timed out
-/// or returned an unreadable object. Otherwise an admission policy or a slow list could keep a node
-/// cordoned forever. An outage of the whole API server does not count against the deadline.
+/// Turns the error of a request into a wait with a deadline, if the request was rejected, found the
+/// server busy, timed out or returned an unreadable object. Otherwise an admission policy or a slow
+/// list could keep a node cordoned forever. An outage of the whole API server does not count
+/// against the deadline.
 fn wait_if_rejected(step: Option<NodeStep>, error: ApiError) -> Result<StepOutcome> {
     // A node gets no result while its command may be running.
     if step.is_some_and(NodeStep::may_run_command) {
         return Err(error);
     }
-    let why = match error {
-        ApiError::TimedOut { .. } => Some(format!("The controller {error}.")),
-        _ => explain_error(&error).or_else(|| explain_unreadable(&error)),
-    };
+    let is_unanswered = matches!(error, ApiError::TimedOut { .. })
+        || error.is(ErrorKind::TooManyRequests)
+        || error.is(ErrorKind::Unavailable);
+    let why = explain_error(&error)
+        .or_else(|| explain_unreadable(&error))
+        .or_else(|| is_unanswered.then(|| format!("The controller {error}.")));
     let why = why.ok_or(error)?;
     Ok(StepOutcome::wait(WaitReason::RequestRejected, why))
 }

@@ -329,12 +329,14 @@ async fn rejected_verify_pod_does_not_use_up_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn request_timeouts_during_drain_have_deadline() {
-    let mut world = blocked_drain(&drain()).await;
-    world.reject("/poddisruptionbudgets", 0);
-    world.reconcile().await.unwrap();
-    assert_eq!(world.entry("a").step, Some(NodeStep::Draining));
-    assert_eq!(world.claim_and_cordon("a"), (true, true));
-    world.reconcile_after(600).await;
-    assert_failed(&world, "a", NodeReason::RequestRejected, "no answer");
-    assert_eq!(world.claim_and_cordon("a"), (false, false));
+    for (code, cause) in [(0, "no answer"), (429, "429"), (503, "503")] {
+        let mut world = blocked_drain(&drain()).await;
+        world.reject("/poddisruptionbudgets", code);
+        world.reconcile().await.unwrap();
+        assert_eq!(world.entry("a").step, Some(NodeStep::Draining));
+        assert_eq!(world.claim_and_cordon("a"), (true, true));
+        world.reconcile_after(600).await;
+        assert_failed(&world, "a", NodeReason::RequestRejected, cause);
+        assert_eq!(world.claim_and_cordon("a"), (false, false));
+    }
 }
