@@ -1092,6 +1092,73 @@ spec:
             - Failed
             - Running
            type: string
+          damage:
+           description: Unstable. What the operation waits for with the reason ClusterDegraded. Only set in a NodeOp.
+           properties:
+            counted:
+             description: The nodes that had succeeded at the last count.
+             properties:
+              controlPlane:
+               description: The number of control-plane nodes.
+               minimum: 0.0
+               type: integer
+              workers:
+               description: The number of workers.
+               minimum: 0.0
+               type: integer
+             required:
+              - controlPlane
+              - workers
+             type: object
+            deadline:
+             description: Time at which the operation fails if it is stalled.
+             format: date-time
+             type: string
+            wait:
+             description: Set while no further node starts.
+             properties:
+              awaitsHealth:
+               description: True if the health checks have to pass too.
+               type: boolean
+              brokenSince:
+               description: Time since which an excused workload has had a broken Pod on a changed node.
+               format: date-time
+               type: string
+              cause:
+               description: What has not recovered, and what to check.
+               type: string
+              changedNodes:
+               additionalProperties:
+                type: string
+               description: "For the hash of each changed node: a hash of its boot and its cordon."
+               type: object
+              excused:
+               additionalProperties:
+                additionalProperties:
+                 minimum: 0.0
+                 type: integer
+                type: object
+               description: "For each node that has not failed for them: the workloads that lack an image or a node."
+               type: object
+              stallTime:
+               description: Time at which the operation stalls. Not set once it has stalled.
+               format: date-time
+               type: string
+              wholeSince:
+               description: Time since which no count has found damage.
+               format: date-time
+               type: string
+              workload:
+               description: The workload that the cause is about. Empty for a health check.
+               type: string
+             type: object
+            workloads:
+             additionalProperties:
+              minimum: 0.0
+              type: integer
+             description: The workloads that are counted after every node, each with the Ready Pods that it needs.
+             type: object
+           type: object
           degradation:
            description: What has stopped the operation with the reason ClusterDegraded.
            type: string

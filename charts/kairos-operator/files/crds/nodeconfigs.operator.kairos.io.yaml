@@ -283,7 +283,7 @@ spec:
        type: object
        x-kubernetes-validations:
         - 
-         message: "set either cloudConfig or cloudConfigRef; to replace one with the other, also set the old one to null, or swap them with kubectl edit"
+         message: set either cloudConfig or cloudConfigRef; to replace one with the other, also set the old one to null, or swap them with kubectl edit
          optionalOldSelf: true
          rule: (has(self.cloudConfig) != has(self.cloudConfigRef)) || oldSelf.hasValue() && oldSelf.value() == self
         - 
