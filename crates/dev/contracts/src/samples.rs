@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use trace::{Name, Trace};
 
 /// The format that the next release stores. Only its samples may still change.
-pub const UNRELEASED: u32 = 3;
+pub const UNRELEASED: u32 = 4;
 
 /// One stored value.
 #[derive(Debug)]

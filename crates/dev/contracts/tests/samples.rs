@@ -18,8 +18,11 @@ use serde_json::json;
 use strum::IntoEnumIterator as _;
 
 /// The start of the SHA-256 of each released format's directory. A release adds its own.
-const RELEASED: [u64; samples::UNRELEASED as usize - 1] =
-    [0xc2cf_f6a0_7714_78f0, 0x97bb_8c4f_99c8_5700];
+const RELEASED: [u64; samples::UNRELEASED as usize - 1] = [
+    0xc2cf_f6a0_7714_78f0,
+    0x97bb_8c4f_99c8_5700,
+    0x2b88_e933_eb09_783c,
+];
 
 #[test]
 fn samples_of_released_formats_never_change() {

@@ -24,17 +24,18 @@ fn node_with(path: &str, text: &str) -> (TempDir, HostRoot) {
     (directory, host)
 }
 
-/// Requires that the samples of each released format are read as `expected`, in this order.
+/// Requires that the samples of each format that has any are read as `expected`, in this order.
 fn check_meanings<T: PartialEq + std::fmt::Debug>(
     kind: &str,
     path: &str,
     read: impl Fn(&HostRoot) -> T,
     expected: &[T],
 ) {
-    for format in 1..samples::UNRELEASED {
-        let found: Vec<T> = samples::read(kind)
+    let samples = samples::read(kind);
+    for of_format in samples.chunk_by(|one, next| one.format == next.format) {
+        let format = of_format[0].format;
+        let found: Vec<T> = of_format
             .iter()
-            .filter(|sample| sample.format == format)
             .map(|sample| read(&node_with(path, sample.text()).1))
             .collect();
         assert_eq!(found, expected, "{kind} of format {format}");
