@@ -240,6 +240,12 @@ impl World {
         self.script.last_disturbance = self.now;
         self.wake();
         let until = self.now + incident.duration();
+        let is_by_hand = matches!(
+            incident,
+            Incident::Drain(_) | Incident::RollBack(_) | Incident::BootPrevious(_)
+        );
+        self.history.has_intervened |=
+            is_by_hand && self.current_wait().is_some() && self.history.whole_since.is_none();
         let prolong = |end: &mut Seconds| *end = until.max(*end);
         match incident {
             Incident::Outage(app, _) => prolong(&mut self.apps.scales[app].outage_end),

@@ -262,7 +262,8 @@ impl World {
     pub(super) fn check_nothing_left_out(&mut self, operation: &str) {
         let record = &self.history.operations[operation];
         if record.object["status"]["rollout"]["degradation"].is_string() {
-            if !self.confirms_degradation(record) {
+            // An administrator who ends the wait may heal the workload at the same moment.
+            if !self.confirms_degradation(record) && !self.history.has_intervened {
                 let explanation = "it has stopped, and the workloads that it names are whole";
                 self.violate("G5 stopped-early", explanation);
             }

@@ -245,6 +245,8 @@ pub(crate) struct History {
     pub(crate) time_waited: Seconds,
     /// Since when all workloads have been whole during such a wait.
     pub(crate) whole_since: Option<Seconds>,
+    /// Whether an administrator has drained or rolled back a node during a wait for real damage.
+    pub(crate) has_intervened: bool,
     /// When an operation last had work left.
     pub(crate) last_busy: Seconds,
     /// The current second, and the number of API calls in it.

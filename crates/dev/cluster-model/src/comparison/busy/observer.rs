@@ -150,7 +150,9 @@ impl<'a> Observer<'a> {
     }
 
     pub(super) fn note_outage_between_windows(&mut self, world: &World, app: usize) {
-        self.apps[app].is_excused = self.apps[app].short_since.is_none();
+        // A workload that has stalled the upgrade before is checked after every further node.
+        let has_stalled = world.history.time_waited > 0 && self.apps[app].was_down_until.is_some();
+        self.apps[app].is_excused = self.apps[app].short_since.is_none() && !has_stalled;
         self.hit(app, world.now + LONG);
     }
 
