@@ -145,6 +145,8 @@ pub struct PodCounts {
     pub(crate) has_restarted: bool,
     /// `true` if the scheduler has tried a Pod and found no node for it.
     pub lacks_room: bool,
+    /// The Pods without a node that need other labels than this node has.
+    pub need_other_labels: u32,
     pub(crate) revisions: Revisions,
     /// One of the Pods that `already_unready` counts.
     pub(crate) first_already_unready: Option<UnreadyPod>,

@@ -32,6 +32,11 @@ pub(crate) fn admits(node: &Node, pod: &Pod, volumes: &[NodeSelector]) -> bool {
 
 /// Like [`admits`], for the spec in a Pod template.
 pub(crate) fn admits_spec(node: &Node, spec: &PodSpec, volumes: &[NodeSelector]) -> bool {
+    has_labels_for(node, spec, volumes) && tolerates_taints(node, spec)
+}
+
+/// Returns `true` if the selector and the affinities of a Pod and its volumes allow the node.
+pub fn has_labels_for(node: &Node, spec: &PodSpec, volumes: &[NodeSelector]) -> bool {
     let no_labels = BTreeMap::new();
     let labels = node.metadata.labels.as_ref().unwrap_or(&no_labels);
     let affinity = spec
@@ -51,7 +56,6 @@ pub(crate) fn admits_spec(node: &Node, spec: &PodSpec, volumes: &[NodeSelector])
             .into_iter()
             .chain(volumes)
             .all(|wanted| selects(wanted, node))
-        && tolerates_taints(node, spec)
 }
 
 /// Returns `true` if a Pod with this spec tolerates the lasting taints of the node.

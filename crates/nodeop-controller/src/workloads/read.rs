@@ -11,6 +11,7 @@ use operator_runtime::api::Result;
 use workload_rules::counts::{Location, MissingReplicas, PodCounts, WorkloadCounts};
 use workload_rules::health::{Health, Proof, SurveyedPod};
 use workload_rules::ids::Runs;
+use workload_rules::placement::has_labels_for;
 use workload_rules::record::RecordedWorkloads;
 use workload_rules::workload::{ReadyCounts, Workload};
 
@@ -150,6 +151,11 @@ pub(crate) async fn count_pods(
             current_runs.add(pod);
         }
         let pods = counted.entry(workload).or_default();
+        if let (Location::NoNode, Some(node), Some(spec)) =
+            (&location, reconcile.nodes.get(node), &pod.spec)
+        {
+            pods.need_other_labels += u32::from(!has_labels_for(node, spec, &[]));
+        }
         pods.add(pod, location, record, runs);
     };
     if !daemon_sets.is_empty() {

@@ -20,11 +20,12 @@ const TOLERANCE_PERCENT: u128 = 1;
 
 /// Returns the resources of a Node from the API server. The cache drops most of them.
 pub(crate) fn from_node(live: &Node) -> NodeResources {
-    // Our own labels change with each upgrade and each claim.
+    // Our own labels come and go with claims. The value of any label may be a version, which changes
+    // with each upgrade, so only the Pods themselves show whether a value matters.
     let labels = live
         .labels()
-        .iter()
-        .filter(|(key, _)| !key.contains("kairos.io/"));
+        .keys()
+        .filter(|key| !key.contains("kairos.io/"));
     let taints = persistent_taints(live).map(|taint| (&taint.key, &taint.value, &taint.effect));
     let placement = json!([Vec::from_iter(labels), Vec::from_iter(taints)]);
     let allocatable = live

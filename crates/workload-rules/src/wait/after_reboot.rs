@@ -313,6 +313,7 @@ fn is_excused(missing: &MissingReplicas, situation: &Situation<'_>) -> bool {
 fn lacks_only_room(missing: &MissingReplicas, situation: &Situation<'_>) -> bool {
     situation.has_kept_resources
         && situation.capacity == Capacity::Complete
+        && missing.pods.need_other_labels == 0
         && missing.pods.unready.keys().eq([&Location::NoNode])
 }
 

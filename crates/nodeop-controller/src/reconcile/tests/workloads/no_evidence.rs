@@ -151,11 +151,12 @@ async fn pod_without_node_fails_only_node_that_offers_less() {
         (json!({}), true),
         (allocatable("8120000Ki"), true),
         (
-            json!({"metadata": {"labels": {"kairos.io/version": "v2"}}}),
+            json!({"metadata": {"labels": {"kairos.io/version": "v2", "kernel": "7"}}}),
             true,
         ),
         (allocatable("4000000Ki"), false),
-        (json!({"metadata": {"labels": {"disk": null}}}), false),
+        (json!({"metadata": {"labels": {"zone": null}}}), false),
+        (json!({"metadata": {"labels": {"disk": "hdd"}}}), false),
         (
             json!({"spec": {"taints": [{"key": "x", "effect": "NoSchedule"}]}}),
             false,
@@ -165,12 +166,14 @@ async fn pod_without_node_fails_only_node_that_offers_less() {
         world.patch(&node_path("a"), allocatable("8123456Ki"));
         world.patch(
             &node_path("a"),
-            json!({"metadata": {"labels": {"disk": "ssd"}}}),
+            json!({"metadata": {"labels": {"disk": "ssd", "zone": "1", "kernel": "6"}}}),
         );
         deploy(&world, "ReplicaSet", "web", &["a"], &json!({}));
         world.reach("a", NodeStep::Verifying).await;
         world.patch(&node_path("a"), change);
         add_unschedulable_pod(&world, "web-1");
+        let selector = json!({"spec": {"nodeSelector": {"disk": "ssd"}}});
+        world.patch(&pod_path("web-1"), selector);
         wait_out_workload_timeout(&mut world).await;
         if is_excused {
             assert_stalled(&world, 1);
