@@ -175,6 +175,14 @@ impl UnreadyPod {
         self.lacks_image() && self.pull_error != Some(PullError::Other)
     }
 
+    /// Like [`Self::next_step`] while the operation still waits, so that no timeout needs a raise.
+    pub fn next_step_during_wait(&self) -> String {
+        match self.cause {
+            Cause::Running | Cause::JustStarted => String::new(),
+            _ => self.next_step(),
+        }
+    }
+
     /// Returns the next step that fits the cause.
     pub fn next_step(&self) -> String {
         let Self {

@@ -73,7 +73,7 @@ impl ShortTemplate {
     }
 
     pub(crate) fn next_step(&self) -> String {
-        self.example.next_step()
+        self.example.next_step_during_wait()
     }
 }
 

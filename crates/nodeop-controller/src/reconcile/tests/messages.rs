@@ -226,6 +226,8 @@ async fn with_workloads(log: &mut Log) {
     pass_verification(&mut world).await;
     log.record_until_timeout(&mut world, "an application breaks on another node")
         .await;
+    world.reconcile_after(12 * 3600).await;
+    log.record(&mut world, "that application stays down").await;
     let mut world = broken("StatefulSet", "db", TWO_NODES).await;
     log.record_until_timeout(&mut world, "a database does not come back")
         .await;

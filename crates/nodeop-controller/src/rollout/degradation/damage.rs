@@ -40,7 +40,6 @@ use workload_rules::unready::UnreadyPod;
 use workload_rules::workload::{ReadyCounts, Workload};
 
 use super::{Verdict, applies_to, succeeded_nodes, ways_out};
-use crate::node::unconfirmed::until;
 use crate::observe::reconcile_context::ReconcileContext;
 use crate::state::blocker::Blocker;
 use crate::state::entry::set_warning;
@@ -229,7 +228,7 @@ async fn find(reconcile: &ReconcileContext<'_>, damage: &Damage) -> Result<Optio
             let next_step = first
                 .pods
                 .first_unready()
-                .map_or_default(UnreadyPod::next_step);
+                .map_or_default(UnreadyPod::next_step_during_wait);
             return Ok(Some(Finding {
                 suspects: fail_nodes::suspects(reconcile.node_op, &record, &all),
                 ..not_ready(&first.workload, first.describe(), next_step)
@@ -301,16 +300,16 @@ fn verdict(reconcile: &ReconcileContext<'_>, entries: &Entries, damage: &mut Dam
         .or((now >= deadline).then(|| format!("{MAX_WAIT_HOURS} hours have passed")));
     if let Some(end) = end {
         return Verdict::Fail(sentences([
-            &*wait.cause,
+            wait.cause.trim_end(),
             &format!("The wait has ended, because {end}"),
         ]));
     }
     let message = sentences([
         &format!(
-            "The operation waits {}, and continues by itself if the cluster recovers",
-            until(deadline)
+            "The operation continues by itself if the cluster recovers by {}",
+            deadline.strftime("%Y-%m-%d %H:%M UTC")
         ),
-        &*wait.cause,
+        wait.cause.trim_end(),
         &ways_out(node_op, entries),
     ]);
     Verdict::Wait(Blocker::new(Reason::ClusterDegraded, message))

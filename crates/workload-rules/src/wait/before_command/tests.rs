@@ -132,12 +132,6 @@ fn drain_awaits_only_replacements_on_upgraded_nodes() {
             (10, Done, vec![unready(WEB, Location::OtherNode)], "proceed"),
             (10, Done, vec![failing()], if_awaited),
             (10, Done, vec![failing(), outage()], "proceed"),
-            (
-                10,
-                Done,
-                vec![failing(), with_ready_pod_here(outage())],
-                if_awaited,
-            ),
             (10, HeldUp, vec![failing()], if_awaited),
             (10, HeldUp, vec![failing(), outage()], "proceed"),
         ];
@@ -155,7 +149,8 @@ fn withheld_pod_gives_replacements_second_timeout() {
     let monitor: fn() -> Vec<MissingReplicas> =
         || vec![failing(), unready(MONITOR, Location::NoNode)];
     let last_ready = || vec![with_ready_pod_here(failing()), outage()];
-    for (drain, missing) in [(Done, monitor), (HeldUp, last_ready)] {
+    let half_down = || vec![failing(), with_ready_pod_here(outage())];
+    for (drain, missing) in [(Done, monitor), (Done, half_down), (HeldUp, last_ready)] {
         let mut wait = Timeline::new();
         wait.at(0, drain, vec![absent(WEB)]);
         assert_eq!(wait.at(10, drain, missing()).2, "wait");
