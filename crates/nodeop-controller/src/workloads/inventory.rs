@@ -114,7 +114,7 @@ fn is_in_progress(reconcile: &ReconcileContext<'_>, node: &Node) -> bool {
 
 /// Returns `true` if the node waits for the addons wherever their Pods run. The first control-plane
 /// node with a new k3s or k0s rolls out a new CoreDNS, for example, usually to another node.
-pub(super) fn waits_for_addons(node_op: &NodeOp, node: &Node) -> bool {
+pub(crate) fn waits_for_addons(node_op: &NodeOp, node: &Node) -> bool {
     let purpose = node_op.purpose();
     (purpose.boots_new_image() || purpose.is_automatic_rollback()) && node.is_control_plane()
 }

@@ -34,6 +34,7 @@ use health_checks::Health;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use operator_runtime::api::Result;
+use workload_rules::counts::{Location, MissingReplicas};
 use workload_rules::ids::Runs;
 use workload_rules::record::RecordedWorkloads;
 use workload_rules::unready::UnreadyPod;
@@ -48,7 +49,7 @@ use crate::state::text::sentences;
 use crate::state::timeouts::{min_ready, workload_timeout};
 use crate::workloads::census::{self, MAX_NAMED, ShortTemplate};
 use crate::workloads::fail_nodes::{self, Suspect};
-use crate::workloads::read;
+use crate::workloads::{inventory, read};
 
 /// Minimum time for which the cluster has to be whole. A crash loop is whole between its crashes.
 const MIN_WHOLE: SignedDuration = SignedDuration::from_mins(1);
@@ -222,7 +223,10 @@ async fn find(reconcile: &ReconcileContext<'_>, damage: &Damage) -> Result<Optio
             ..RecordedWorkloads::from_node(node).only_short()
         };
         let runs = Runs::default();
-        let counts = read::count_workloads(reconcile, node, &record, &runs, |_| true).await?;
+        let mut counts = read::count_workloads(reconcile, node, &record, &runs, |_| true).await?;
+        if inventory::waits_for_addons(reconcile.node_op, node) && reconcile.is_upgraded(name) {
+            blame_for_addons(name, &mut counts.missing_replicas);
+        }
         let all: Vec<_> = counts.missing_replicas.iter().collect();
         if let Some(first) = all.first() {
             let next_step = first
@@ -256,6 +260,19 @@ async fn find(reconcile: &ReconcileContext<'_>, damage: &Damage) -> Result<Optio
             Health::Failed(_)
         );
     Ok(is_unhealthy.then(Finding::default))
+}
+
+/// Counts the broken Pods of addons against the upgraded control-plane node that has rolled them
+/// out, wherever they run.
+fn blame_for_addons(node: &str, missing_replicas: &mut [MissingReplicas]) {
+    for missing in missing_replicas {
+        if missing.workload.is_addon()
+            && let Some(pod) = missing.pods.unready.remove(&Location::OtherNode)
+        {
+            let location = Location::UpgradedNode(node.to_owned());
+            missing.pods.unready.insert(location, pod);
+        }
+    }
 }
 
 /// Takes the cause from a finding, and returns its suspects. The error of a Pod keeps changing, and

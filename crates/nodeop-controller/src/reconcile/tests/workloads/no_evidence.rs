@@ -123,6 +123,28 @@ async fn pod_that_breaks_after_its_pull_fails_node() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn addon_that_breaks_after_its_pull_fails_server() {
+    let set_waiting = |world: &World, waiting: Value| {
+        let containers = [container("app", &json!({"waiting": waiting}))];
+        let status = json!({"status": {"containerStatuses": containers}});
+        world.patch("/api/v1/namespaces/kube-system/pods/dns-0", status);
+    };
+    let mut world = broken_addon(&json!({})).await;
+    set_waiting(
+        &world,
+        json!({"reason": "ErrImagePull", "message": RATE_LIMIT}),
+    );
+    wait_out_workload_timeout(&mut world).await;
+    assert_stalled(&world, 1);
+    set_waiting(
+        &world,
+        json!({"reason": "CrashLoopBackOff", "message": null}),
+    );
+    run_for(&mut world, 630).await;
+    assert_failed(&world, "cp-1", NodeReason::WorkloadsNotReady, "dns-0 on a");
+}
+
+#[tokio::test(start_paused = true)]
 async fn replacement_without_image_releases_drained_node() {
     for hosts in [&["b", "c"][..], &["b"]] {
         let mut world = draining_upgrade(&["a", "b", "c"], &json!({}));
