@@ -175,17 +175,21 @@ mod hidden_defects {
             "database": {"hosts": [0], "storage": "EmptyDir"},
         }});
         let cluster = with_defect(servers(&entry), "BreaksDatabaseService");
-        for actions in [
-            json!([[1000, {"Drain": 0}]]),
-            json!([[1000, {"Drain": 0}], [1020, {"Uncordon": 0}]]),
-            json!([[1000, {"RollBack": 0}]]),
-            json!([[1000, {"BootPrevious": 0}]]),
+        for (actions, reason) in [
+            (json!([[1000, {"Drain": 0}]]), "ClusterDegraded"),
+            (
+                json!([[1000, {"Drain": 0}], [1020, {"Uncordon": 0}]]),
+                "ClusterDegraded",
+            ),
+            (json!([[1000, {"RollBack": 0}]]), "ClusterDegraded"),
+            // A node that reboots within an hour of its success is verified again.
+            (json!([[1000, {"BootPrevious": 0}]]), "VerifyFailed"),
         ] {
             let run = play(&cluster, &actions);
             assert!(run.waited > 0, "{actions}");
             assert_ne!(run.end, BusyEnd::Unfinished, "{actions}");
             assert_eq!(run.reached, ["cp1"], "{actions}");
-            assert_eq!(run.reason, "ClusterDegraded", "{actions}");
+            assert_eq!(run.reason, reason, "{actions}");
             assert_eq!(run.short, [""; 0], "{actions}");
         }
     }
