@@ -53,7 +53,7 @@ pub struct Rollout {
     /// Ready Pod of a workload with several replicas, a drained node waits for the replacements of
     /// its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do
     /// not start on a rebooted node, that node fails. If any other workload stays down after the
-    /// reboots, the operation stops. If not set, it is 600. 0 turns these waits off.
+    /// reboots, the operation waits. If not set, it is 600. 0 turns these waits off.
     #[schemars(range(min = 0))]
     pub workload_timeout_seconds: Option<i32>,
 

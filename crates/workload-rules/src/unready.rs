@@ -219,8 +219,14 @@ impl fmt::Display for UnreadyPod {
             Cause::Running => "running, but not Ready",
             Cause::JustStarted => "just started",
         };
+        let answer = match self.pull_error.filter(|_| self.lacks_image()) {
+            Some(PullError::RateLimit) => ", because the registry limits its rate",
+            Some(PullError::ServerError) => ", because the registry is unavailable",
+            Some(PullError::NotFound) => ", because the registry lacks the image",
+            Some(PullError::Other) | None => "",
+        };
         match &self.node {
-            Some(node) => write!(formatter, "Pod {} on {node}: {cause}", self.name),
+            Some(node) => write!(formatter, "Pod {} on {node}: {cause}{answer}", self.name),
             None => write!(formatter, "Pod {} has no node: {cause}", self.name),
         }
     }

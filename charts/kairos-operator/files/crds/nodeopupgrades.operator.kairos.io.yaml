@@ -488,7 +488,7 @@ spec:
          minimum: 180.0
          type: integer
         workloadTimeoutSeconds:
-         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, a drained node waits for the replacements of its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, that node fails. If any other workload stays down after the reboots, the operation stops. If not set, it is 600. 0 turns these waits off.
+         description: Timeout in seconds for each wait for workloads. A drain waits before it evicts the last Ready Pod of a workload with several replicas, a drained node waits for the replacements of its Pods, and a rebooted node waits until its workloads are Ready again. If their Pods do not start on a rebooted node, that node fails. If any other workload stays down after the reboots, the operation waits. If not set, it is 600. 0 turns these waits off.
          format: int32
          minimum: 0.0
          type: integer

@@ -147,6 +147,9 @@ impl<'a> Poller<'a> {
     /// Fails if the object cannot finish until an administrator intervenes.
     pub(crate) fn ensure_progress(&self, object: &Object) -> anyhow::Result<()> {
         if let Some(why) = object.blocker() {
+            if matches!(object, Object::Operation(operation) if operation.awaits_recovery()) {
+                bail!("{object} has stalled. {why}");
+            }
             bail!("{object} is blocked: {why}");
         }
         if let Some(why) = missing_status(object, self.last_reconciled.elapsed().as_secs()) {

@@ -353,7 +353,7 @@ impl Operation {
         };
         let counts = self.counts();
         let remaining = pace.seconds_left(counts.pending + counts.running);
-        let continues = !self.is_finished() && !self.is_rolling_back();
+        let continues = !self.is_finished() && !self.is_rolling_back() && !self.awaits_recovery();
         if remaining > 0 && continues && self.wait_message().is_none() {
             parts.push(format!("about {} left", duration(remaining)));
         }

@@ -133,7 +133,7 @@ pub(crate) async fn follow(
         reconcile,
         &mut wait.whole_since,
         finding.is_none(),
-        min_ready(&reconcile.node_op.spec).max(MIN_WHOLE),
+        proof_time(reconcile),
     );
     let suspects = finding.map_or_default(|finding| note(wait, finding));
     let is_evidence = has_lasted(
@@ -284,6 +284,11 @@ fn note(wait: &mut DamageWait, finding: Finding) -> Vec<Suspect> {
     finding.suspects
 }
 
+/// Returns for how long the cluster has to be whole.
+fn proof_time(reconcile: &ReconcileContext<'_>) -> SignedDuration {
+    min_ready(&reconcile.node_op.spec).max(MIN_WHOLE)
+}
+
 /// Keeps in `since` for how long a state has held, and returns `true` once that is long enough.
 /// Time in which the controller could not count proves nothing.
 fn has_lasted(
@@ -320,6 +325,13 @@ fn verdict(reconcile: &ReconcileContext<'_>, entries: &Entries, damage: &mut Dam
             wait.cause.trim_end(),
             &format!("The wait has ended, because {end}"),
         ]));
+    }
+    if wait.whole_since.is_some() {
+        let message = format!(
+            "The cluster has recovered, and the operation continues by itself if that lasts for {} s.",
+            proof_time(reconcile).as_secs()
+        );
+        return Verdict::Wait(Blocker::new(Reason::ClusterDegraded, message));
     }
     let message = sentences([
         &format!(

@@ -49,10 +49,12 @@ async fn stalled_by_bystander(nodes: &[&str]) -> World {
 async fn only_node_outlasts_rate_limit() {
     let mut world = rate_limited(&["a"]).await;
     assert_progressing(&world, Reason::ClusterDegraded, "DaemonSet shop/agent");
+    assert_progressing(&world, Reason::ClusterDegraded, "limits its rate");
     world.reconcile_after(3 * 3600).await;
     add_pod(&world, "DaemonSet", "agent-0", "a", &json!({}));
     run_for(&mut world, 50).await;
     assert_stalled(&world, 1);
+    assert_progressing(&world, Reason::ClusterDegraded, "has recovered");
     run_for(&mut world, 60).await;
     assert_completed(&world);
     assert_eq!(world.status().rollout, None);
