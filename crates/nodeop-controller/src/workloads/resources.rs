@@ -20,8 +20,8 @@ const TOLERANCE_PERCENT: u128 = 1;
 
 /// Returns the resources of a Node from the API server. The cache drops most of them.
 pub(crate) fn from_node(live: &Node) -> NodeResources {
-    // Our own labels come and go with claims. The value of any label may be a version, which changes
-    // with each upgrade, so only the Pods themselves show whether a value matters.
+    // Our own labels come and go with claims. The value of any label may be a version, which
+    // changes with each upgrade, so only the Pods themselves show whether a value matters.
     let labels = live
         .labels()
         .keys()

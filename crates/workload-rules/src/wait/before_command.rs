@@ -43,9 +43,9 @@
 //!
 //! The drain may still withhold what a replacement needs. It may have evicted `mysql-0`, to which
 //! `web-2` always connects, and which finds no room elsewhere. So if any Pod has no node at the
-//! timeout, the phase `Uncordoned` lets it return, and gives the same replacements a second timeout.
-//! If they stay unready, their nodes fail. If they recover where they are, the drain starts again
-//! and no longer waits for them, so that the wait after the reboot judges them.
+//! timeout, the phase `Uncordoned` lets it return, and gives the same replacements a second
+//! timeout. If they stay unready, their nodes fail. If they recover where they are, the drain
+//! starts again and no longer waits for them, so that the wait after the reboot judges them.
 //!
 //! # What must stay true
 //!

@@ -328,7 +328,8 @@ fn verdict(reconcile: &ReconcileContext<'_>, entries: &Entries, damage: &mut Dam
     }
     if wait.whole_since.is_some() {
         let message = format!(
-            "The cluster has recovered, and the operation continues by itself if that lasts for {} s.",
+            "The cluster has recovered, and the operation continues by itself if that lasts for \
+             {} s.",
             proof_time(reconcile).as_secs()
         );
         return Verdict::Wait(Blocker::new(Reason::ClusterDegraded, message));
