@@ -45,6 +45,15 @@ fn failures_are_explained_without_secrets() {
             assert!(text.contains("[the value of Password]"), "{text}");
             assert!(!text.contains("horse"), "{text}");
         }
+
+        let literal = format!("FROM {KAIROS}\nRUN : '{PASSWORD}' && echo $((6 * 7)) && false\n");
+        let message = fail(fixture, "literal", &literal, &Value::Null).await;
+        let log = fixture.log("literal", "build-image").await;
+        assert!(log.lines().any(|line| line == "42"), "{log}");
+        for text in [log, message] {
+            assert!(text.contains("RUN"), "{text}");
+            assert!(!text.contains("horse"), "{text}");
+        }
     });
 }
 
