@@ -219,7 +219,8 @@ impl fmt::Display for UnreadyPod {
             Cause::Running => "running, but not Ready",
             Cause::JustStarted => "just started",
         };
-        let answer = match self.pull_error.filter(|_| self.lacks_image()) {
+        let answer = match self.pull_error {
+            _ if !self.lacks_image() => "",
             Some(PullError::RateLimit) => ", because the registry limits its rate",
             Some(PullError::ServerError) => ", because the registry is unavailable",
             Some(PullError::NotFound) => ", because the registry lacks the image",

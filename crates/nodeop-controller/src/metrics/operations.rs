@@ -132,11 +132,13 @@ fn describe(node_op: &NodeOp, status: &NodeOpStatus) -> ObjectSeries {
                 .with("state", RolloutState::from_node_status(entry))
                 .series(&NODE, since(entry))
         });
-    let rollout = status
-        .rollout
-        .as_ref()
-        .filter(|_| awaits_recovery(&status.conditions));
-    let deadline = rollout.and_then(|rollout| rollout.damage.as_ref()?.deadline.as_ref());
+    let deadline = match &status.rollout {
+        Some(rollout) if awaits_recovery(&status.conditions) => rollout
+            .damage
+            .as_ref()
+            .and_then(|damage| damage.deadline.as_ref()),
+        _ => None,
+    };
     [info.series(&INFO, 1)]
         .into_iter()
         .chain(counts)

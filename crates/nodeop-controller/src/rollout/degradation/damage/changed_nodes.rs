@@ -1,4 +1,4 @@
-//! Notices that somebody else acts on a node that the operation has changed.
+//! Notices that another client acts on a node that the operation has changed.
 
 use std::collections::BTreeMap;
 
